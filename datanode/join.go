@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/cluster/placement"
-	"github.com/atolldb/atoll/internal/cluster/region"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/mtls"
@@ -25,13 +25,13 @@ func (n *Node) registration() *membership.Registration {
 // for TLS addresses, zones or regions must join again once the cluster has that version.
 func (n *Node) isRegistered(v *tenant.View) bool {
 	record := v.Node(n.cfg.NodeID)
-	if v.FormatVersion() >= rpc.FormatTLSAddr && record.GetRespTlsAddr() != n.cfg.RESPTLSAddr {
+	if feature.TLSAddress.EnabledAt(v.FormatVersion()) && record.GetRespTlsAddr() != n.cfg.RESPTLSAddr {
 		return false
 	}
-	if v.FormatVersion() >= rpc.FormatZones && record.GetZone() != n.cfg.Zone {
+	if feature.Zones.EnabledAt(v.FormatVersion()) && record.GetZone() != n.cfg.Zone {
 		return false
 	}
-	if v.FormatVersion() >= region.Format && record.GetRegion() != n.cfg.Region {
+	if feature.Regions.EnabledAt(v.FormatVersion()) && record.GetRegion() != n.cfg.Region {
 		return false
 	}
 	return n.member.IsRegistered(v)

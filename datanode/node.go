@@ -20,7 +20,6 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/region/adoption"
 	"github.com/atolldb/atoll/datanode/internal/region/regionfence"
 	"github.com/atolldb/atoll/datanode/internal/scripting/scriptsync"
-	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/internal/shard/move"
 	"github.com/atolldb/atoll/datanode/internal/storage/machinefs"
@@ -33,8 +32,8 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/cluster/lineage/gate"
 	"github.com/atolldb/atoll/internal/cluster/retention"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/internal/network/connlimit"
-	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 	"github.com/cockroachdb/pebble/v2"
@@ -214,18 +213,18 @@ func (n *Node) storeOptions(dir string) store.Options {
 		FlushGrace: func() time.Duration {
 			// A flush can't be undone below cluster format 2, because nodes of that older release delete the data at
 			// once.
-			if v := n.views.Current(); v == nil || v.FormatVersion() < 2 {
+			if v := n.views.Current(); v == nil || !feature.FlushUndo.EnabledAt(v.FormatVersion()) {
 				return 0
 			}
 			return n.cfg.FlushGrace
 		},
 		FlushesByTime: func() bool {
 			v := n.views.Current()
-			return v != nil && v.FormatVersion() >= 3
+			return v != nil && feature.FlushesByTime.EnabledAt(v.FormatVersion())
 		},
 		DefersIndexUpdates: func() bool {
 			v := n.views.Current()
-			return v != nil && v.FormatVersion() >= search.PendingFormat
+			return v != nil && feature.PendingIndexUpdates.EnabledAt(v.FormatVersion())
 		},
 		DropFields: datatype.DropFields, CountFields: datatype.CountFields,
 		Indexer:    index.Indexer{HasRoom: func(ns *store.Namespace) bool { return command.HasRoomForBackfill(n.views.Current(), ns) }},
@@ -328,7 +327,7 @@ func (n *Node) run(ctx context.Context) error {
 func (n *Node) saveRetentionClock(ctx context.Context) {
 	n.retention.Run(ctx, func() bool {
 		v := n.views.Current()
-		return v != nil && v.FormatVersion() >= rpc.FormatOlderDisks
+		return v != nil && feature.OlderDisks.EnabledAt(v.FormatVersion())
 	})
 }
 

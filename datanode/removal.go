@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
@@ -14,9 +15,6 @@ import (
 // A process that also runs a metadata node (Config.KeepJoining) keeps getting views. Its data node sees the removal
 // there, and stops serving while the process goes on.
 
-// removalFormat is the first format version in which a node's identity may record its removal.
-const removalFormat = 4
-
 // Run serves until ctx ends, and then drains the client connections. After an error the process should exit.
 func (n *Node) Run(ctx context.Context) error {
 	if n.identity.Removed() {
@@ -26,7 +24,7 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 	}
 	err := n.run(ctx)
-	if v := n.views.Current(); n.meta.Removed() && !n.cfg.KeepJoining && v != nil && v.FormatVersion() >= removalFormat {
+	if v := n.views.Current(); n.meta.Removed() && !n.cfg.KeepJoining && v != nil && feature.RemovalRecord.EnabledAt(v.FormatVersion()) {
 		err = errors.Join(err, n.identity.RecordRemoved())
 	}
 	return err

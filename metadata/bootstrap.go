@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/internal/cluster/region"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -21,8 +22,6 @@ import (
 // This file has the metadata node's part in forming a cluster from a shared secret.
 
 const (
-	// secretFormat is the first format version in which the cluster secret admits nodes.
-	secretFormat = 3
 	// secretActor names the holder of the cluster secret in the audit log.
 	secretActor = "cluster-secret"
 	// secretInviteTTL is how long an invitation that was obtained with the cluster secret is valid.
@@ -81,7 +80,7 @@ func (n *Node) Invite(ctx context.Context, r *atollpb.BootstrapRequest) (token m
 		return token, err
 	case state.Authority() == nil:
 		return token, errNotYet
-	case state.Format() < secretFormat:
+	case !feature.ClusterSecret.EnabledAt(state.Format()):
 		return token, errors.New("a node can join with cluster-secret only after all nodes are upgraded: until then, start this node with a join token (atoll node invite) instead of cluster-secret")
 	}
 	if !slices.Contains(r.GetRoles(), mtls.Meta) {

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 )
 
 // Both ways to a later format version keep the delivery of keyspace events for the namespaces that already have shards.
@@ -12,14 +12,14 @@ func TestUpgradeKeepsEventBroadcast(t *testing.T) {
 	upgrades := map[string]func(*testing.T, *machine) *machine{
 		"rolling": func(_ *testing.T, m *machine) *machine {
 			state := m.State()
-			m.do(&RaiseFormat{Version: placement.LocalEventsFormat, ClusterRevision: state.Cluster().ModifiedRevision, Nodes: []AskedNode{AskedOf(state.Node("a"))}})
+			m.do(&RaiseFormat{Version: feature.LocalEvents.Format(), ClusterRevision: state.Cluster().ModifiedRevision, Nodes: []AskedNode{AskedOf(state.Node("a"))}})
 			return m
 		},
 		"from a save": fromSave,
 	}
 	for name, upgrade := range upgrades {
 		t.Run(name, func(t *testing.T) {
-			m := clusterOf(t, placement.LocalEventsFormat-1)
+			m := clusterOf(t, feature.LocalEvents.Format()-1)
 			m.do(joins("a", 0))
 			plain := m.do(&CreateNamespace{Name: "plain"}).NamespaceID
 			sharded := m.do(&CreateNamespace{Name: "sharded", Shards: m.reserveShards(1, 1)}).NamespaceID
@@ -53,7 +53,7 @@ func fromSave(t *testing.T, m *machine) *machine {
 	}
 	restored := &machine{FSM: f, t: t, index: m.index + 100}
 	command := saveCommand()
-	command.FormatVersion = placement.LocalEventsFormat
+	command.FormatVersion = feature.LocalEvents.Format()
 	restored.do(command)
 	return restored
 }

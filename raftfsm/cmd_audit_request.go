@@ -6,9 +6,6 @@ import (
 	"github.com/atolldb/atoll/rpc/audit"
 )
 
-// RequestAuditFormat is the first format version that has RecordRequest and RestoreNamespace.SourceID.
-const RequestAuditFormat = 4
-
 // RequestDetail is one line of a request's audit record: the record that the request concerns, such as a namespace or a
 // node, and one of the request's parameters.
 type RequestDetail struct {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -164,7 +165,7 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 		HistoryId: c.NewHistoryID, Epoch: t.index, Epochs: []*atollpb.EpochStart{{Epoch: t.index, StartIndex: 1}},
 		PastHistories: []string{c.DataHistoryID},
 	}
-	if t.Format() >= RestoredFormat {
+	if feature.RestoredGroups.EnabledAt(t.Format()) {
 		first.Labels, first.Restored = saved.GetLabels(), cmp.Or(saved.GetRestored(), &atollpb.RestoredGroup{})
 	}
 	t.putGroup(first)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -43,7 +44,7 @@ func (t *txn) adaptRestoredGroups(history string, atMs int64) (source *atollpb.G
 		}
 		g = clone(g)
 		g.Epoch, g.Restored.AtMs = t.index, atMs
-		if !AwaitsData(g) || t.Format() < RestoredFormat {
+		if !AwaitsData(g) || !feature.RestoredGroups.EnabledAt(t.Format()) {
 			g.Restored = nil
 		}
 		t.putGroup(g)
@@ -81,7 +82,7 @@ func (t *txn) restoredPlacement(s Shard, saved uint32) *atollpb.Placement {
 		return placement.Discard(p, []uint32{p.Owner}, t.timeMs+RestoredGrace.Milliseconds(), t.revisionAndTime())
 	}
 	// Without the original group 1, the newest copy can't be determined.
-	if saved == firstGroup && !isTombstone(s.Tenant) && t.Format() >= RestoredFormat {
+	if saved == firstGroup && !isTombstone(s.Tenant) && feature.RestoredGroups.EnabledAt(t.Format()) {
 		if (s.Parent != 0 || !s.IsActive()) && was.Restored == nil { // A split counts as a move.
 			was = clone(was)
 			was.Restored = new(atollpb.RestoredPlacement)

@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -64,7 +65,7 @@ func (c *RestoreCluster) apply(t *txn) (Result, *Error) {
 	cluster = clone(cluster)
 	cluster.MetadataHistoryId = c.MetadataHistoryID
 	cluster.MetadataNodes = []*atollpb.MetadataNode{c.MetadataNode.record()}
-	cluster.LastGroupIdUnsure = t.Format() >= GroupsFormat
+	cluster.LastGroupIdUnsure = feature.Groups.EnabledAt(t.Format())
 	cluster.Regions = regions
 	t.putCluster(cluster)
 	t.extendGracePeriods(c.GraceUntilMs)

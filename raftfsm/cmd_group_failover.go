@@ -9,14 +9,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/internal/cluster/region"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	grouprules "github.com/atolldb/atoll/rpc/group"
 )
 
 const (
-	// recordFormat is the first cluster format version in which groups have a GroupRecord (the state for automatic
-	// failover) and nodes register with a boot id.
-	recordFormat = 2
 	// FailoverAfter is how long a new group's primary may be silent before another node replaces it.
 	FailoverAfter = 3 * time.Second
 	// FailoverAfterMin is the lower limit of failover_after. A lease must outlast several of the primary's heartbeats.
@@ -131,7 +129,7 @@ func (t *txn) failoverConfig(id uint32) (*atollpb.Group, grouprules.Record, *Err
 	}
 	r, ok := grouprules.RecordOf(group)
 	if !ok {
-		return nil, r, refuse(CodePrecondition, "group", "the primary of group %d has not registered since the cluster was upgraded to format version %d", id, recordFormat)
+		return nil, r, refuse(CodePrecondition, "group", "the primary of group %d has not registered since the cluster was upgraded to format version %d", id, feature.Failover.Format())
 	}
 	return group, r, nil
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -13,10 +14,6 @@ const (
 	GroupsMax  = 1000 // groups at one time
 	GroupIDMax = 1_000_000
 )
-
-// GroupsFormat is the first format version of a cluster that may have more than one group. Older releases ignore the
-// owner of a namespace.
-const GroupsFormat = 3
 
 // CreateGroup adds a replication group without nodes. Group ids only grow, so an id is never reused.
 type CreateGroup struct {
@@ -231,10 +228,10 @@ func (r reader) newPlacement(id uint32) (*atollpb.Placement, *Error) {
 	return &atollpb.Placement{Owner: id}, nil
 }
 
-// GroupIDForCommand returns the value of a command's group field for a group id. Below GroupsFormat the commands have no such
+// GroupIDForCommand returns the value of a command's group field for a group id. Below feature.Groups the commands have no such
 // field, and 0 stands for the only group.
 func (r reader) GroupIDForCommand(id uint32) uint32 {
-	if id == firstGroup && r.Format() < GroupsFormat {
+	if id == firstGroup && !feature.Groups.EnabledAt(r.Format()) {
 		return 0
 	}
 	return id

@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc"
 )
 
@@ -36,7 +37,7 @@ func TestGroupsNeedFormat3(t *testing.T) {
 		&CreateNamespace{ClusterMode: true}, &UpdateNamespace{ClusterMode: On}, &ConfigureGroup{Draining: On},
 		&CreateNamespace{GroupSelector: []SetLabel{{Key: "a"}}}, &UpdateNamespace{SetSelector: true},
 	} {
-		if _, err := newCodec().encode(Proposal{Command: c}, GroupsFormat-1); !errors.Is(err, &Error{Code: CodeUpgradePending}) {
+		if _, err := newCodec().encode(Proposal{Command: c}, feature.Groups.Format()-1); !errors.Is(err, &Error{Code: CodeUpgradePending}) {
 			t.Errorf("%T%+v: %v", c, c, err)
 		}
 	}

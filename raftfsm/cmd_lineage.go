@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/internal/cluster/lineage"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/audit"
 )
@@ -21,7 +22,7 @@ func (e *Error) IsOutdated() bool { return e.Field == lineage.OutdatedField }
 // extendLineage begins a segment if the transaction is the first change of a Raft term, or a restore. entry is the
 // encoded proposal. The cluster's record keeps its revision, because commands compare that to detect concurrent changes.
 func (t *txn) extendLineage(before *atollpb.ClusterInfo, term uint64, entry []byte) {
-	if term == 0 || t.Format() < lineage.Format {
+	if term == 0 || !feature.Lineage.EnabledAt(t.Format()) {
 		return
 	}
 	cause := lineage.Election
@@ -133,7 +134,7 @@ func (c *RecordWitness) apply(t *txn) (Result, *Error) {
 	}
 	formerFormat := t.Format()
 	cluster := clone(t.Cluster())
-	cluster.FormatVersion = max(formerFormat, lineage.Format)
+	cluster.FormatVersion = max(formerFormat, feature.Lineage.Format())
 	if cluster.Lineage == nil {
 		cluster.Lineage = &atollpb.Lineage{}
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/raftfsm/internal/tables"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -133,8 +134,7 @@ type RequestMoves struct {
 // PlannedAtForCommand returns the value of RequestMoves.PlannedAt for a plan that was made from this state. It is 0 while the
 // command has no such field.
 func (s *State) PlannedAtForCommand() uint64 {
-	const plannedAtFormat = 5
-	if s.Format() < plannedAtFormat {
+	if !feature.MovePlannedAt.EnabledAt(s.Format()) {
 		return 0
 	}
 	return s.Revision()

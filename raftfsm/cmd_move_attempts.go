@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -151,7 +152,7 @@ func (c *ChangeMove) apply(t *txn) (Result, *Error) {
 	if refusal := validateText("reason", c.Reason, MoveReasonBytesMax); refusal != nil {
 		return Result{}, refusal
 	}
-	fails := c.Change == atollpb.MoveChange_MOVE_CHANGE_FAIL && t.Format() >= placement.ShardsFormat
+	fails := c.Change == atollpb.MoveChange_MOVE_CHANGE_FAIL && feature.Shards.EnabledAt(t.Format())
 	aborts := fails || c.Change == atollpb.MoveChange_MOVE_CHANGE_ABORT
 	if aborts && s.Placement.GetState() == placement.Pending {
 		s = t.Shard(s.Parent)

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/keyevent"
 )
@@ -159,7 +160,7 @@ func (c *UpdateNamespace) unaudited() bool { return c.Own }
 // version 2, because a data node of format version 1 would lock out admins as well.
 func (c *UpdateNamespace) requiredFormat(r reader) uint64 {
 	if c.Suspended == On && c.ID == r.Cluster().GetDefaultNamespaceId() {
-		return max(2, limitsFormat(c.Limits))
+		return max(feature.SuspendDefaultNamespace.Format(), limitsFormat(c.Limits))
 	}
 	return max(durabilityDemands(c.Durability), limitsFormat(c.Limits))
 }
@@ -282,7 +283,7 @@ func (c *UpdateNamespace) validate(t *txn, old *atollpb.Namespace) *Error {
 	renamed := c.Name != "" && c.Name != old.Name
 	if old.Id == t.Cluster().DefaultNamespaceId {
 		switch {
-		case t.Format() < 2 && (renamed || c.Suspended == On):
+		case !feature.SuspendDefaultNamespace.EnabledAt(t.Format()) && (renamed || c.Suspended == On):
 			return refuse(CodeForbidden, "", "the default namespace can't be renamed or suspended")
 		case renamed:
 			return refuse(CodeForbidden, "", "the default namespace can't be renamed")

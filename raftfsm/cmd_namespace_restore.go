@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/internal/redis/hashslot"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -19,7 +20,7 @@ type RestoreNamespace struct {
 	Only   string // Pattern of the keys to restore; empty means all keys.
 	Group  uint32 // The group of the new namespace; 0 means the first. Added in version 2 of the command.
 	// SourceID, unless it is 0, lists the restore in the audit log of that namespace too. Added in version 3.
-	// From NameHistoryFormat on, it also selects the settings.
+	// From feature.PastNames on, it also selects the settings.
 	SourceID uint64
 	// Shards are those of the new namespace in the order of their slots, unless it has only one. Added in version 4.
 	// A pointer keeps this released type comparable.
@@ -93,7 +94,7 @@ func (c *RestoreNamespace) apply(t *txn) (Result, *Error) {
 
 // activeSource returns the namespace whose settings a new one gets, or nil.
 func (c *RestoreNamespace) activeSource(t *txn) *atollpb.Namespace {
-	if c.SourceID == 0 || t.Format() < NameHistoryFormat {
+	if c.SourceID == 0 || !feature.PastNames.EnabledAt(t.Format()) {
 		return t.NamespaceByName(c.Source)
 	}
 	if n := t.Namespace(c.SourceID); n != nil && isActive(n) {

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/internal/cluster/failback"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -121,7 +122,7 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 	}
 	// A cluster that was rebuilt from a saved snapshot names its primary before that node has registered. If the node
 	// came with an empty disk instead of the restored disk, it would serve every namespace as empty.
-	if node == nil && group.Primary == c.NodeID && group.PrimaryIncarnation != c.Incarnation && t.Format() >= 3 {
+	if node == nil && group.Primary == c.NodeID && group.PrimaryIncarnation != c.Incarnation && feature.RestoredPrimaryCheck.EnabledAt(t.Format()) {
 		return Result{}, refuse(CodePrecondition, "incarnation",
 			"node %q is the primary of a restored cluster, but was started with a data directory that doesn't hold the restored data: start it on the directory that the restore wrote", c.NodeID)
 	}

@@ -8,7 +8,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -314,7 +314,7 @@ func (t *txn) revokeDataRole(nodeID string) bool {
 
 func (t *txn) pruneRemovedKeys() {
 	removed := slices.DeleteFunc(slices.Collect(t.NodeKeys()), func(k *atollpb.NodeKey) bool { return len(k.Roles) > 0 })
-	if t.Format() >= rpc.FormatOlderDisks {
+	if feature.OlderDisks.EnabledAt(t.Format()) {
 		slices.SortStableFunc(removed, func(a, b *atollpb.NodeKey) int { return cmp.Compare(a.EnrolledMs, b.EnrolledMs) })
 		removed = removed[:max(0, len(removed)-removedKeysKept)]
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/internal/cluster/region"
+	"github.com/atolldb/atoll/internal/feature"
 	grouprules "github.com/atolldb/atoll/rpc/group"
 )
 
@@ -17,7 +18,7 @@ type switchingGroup struct {
 
 // beginSwitch returns a group with all these nodes in sync.
 func beginSwitch(t *testing.T, east, west []string) switchingGroup {
-	g := switchingGroup{machine: clusterOf(t, region.Format), test: t}
+	g := switchingGroup{machine: clusterOf(t, feature.Regions.Format()), test: t}
 	for _, id := range east {
 		g.do(registrationInRegion(g.State(), id, ""))
 		g.changeMember(grouprules.Add, id)

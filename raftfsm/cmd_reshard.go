@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -18,8 +19,8 @@ func (r reader) ReshardingNamespaces() iter.Seq[*atollpb.Namespace] {
 func (r reader) CheckReshard(n *atollpb.Namespace, count int) *Error {
 	active := ActiveShards(n)
 	switch invalid := ValidateShardCount(count); {
-	case r.Format() < placement.ShardsFormat:
-		return upgradePending(placement.ShardsFormat, r.Format())
+	case !feature.Shards.EnabledAt(r.Format()):
+		return upgradePending(feature.Shards.Format(), r.Format())
 	case invalid != nil:
 		return invalid
 	case n.Id == r.Cluster().DefaultNamespaceId:

@@ -9,14 +9,10 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// RestoredFormat is the first format version in which a cluster that was restored from backups chooses the groups of its
-// data nodes, and the owners of namespaces that had moved.
-const RestoredFormat = 4
-
 // RestoredGrace is how long a group of a restored cluster keeps a copy that has been found to be outdated.
 const RestoredGrace = 24 * time.Hour
 
-// RestoredFromBackups reports whether the cluster was restored from backups, at RestoredFormat or later.
+// RestoredFromBackups reports whether the cluster was restored from backups, at feature.RestoredGroups or later.
 func (r reader) RestoredFromBackups() bool { return r.Group(firstGroup).GetRestored() != nil }
 
 // AssignedOrRequestedGroup returns the group that a node is in, or that the node's configuration or its enrolment names. requested is

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -38,13 +39,10 @@ func (n *NewToken) encodeOrDecodeRules(f *fields) {
 	f.str(&n.User)
 }
 
-// ownerFormat is the first format version that has the role owner.
-const ownerFormat = 4
-
 // formatForRoles returns the format version that the tokens' roles require.
 func formatForRoles(tokens ...NewToken) uint64 {
 	if slices.ContainsFunc(tokens, func(n NewToken) bool { return n.Role == atollpb.Role_ROLE_OWNER }) {
-		return ownerFormat
+		return feature.OwnerRole.Format()
 	}
 	return 1
 }
@@ -86,7 +84,7 @@ func (t *txn) createToken(namespace *atollpb.Namespace, n NewToken) *Error {
 			return refuse(CodeInvalid, "role", "roles admin, operator and viewer are for tokens of the default namespace only")
 		}
 	case atollpb.Role_ROLE_OWNER:
-		if t.Format() < ownerFormat {
+		if !feature.OwnerRole.EnabledAt(t.Format()) {
 			return unknownRole(n.Role)
 		}
 		if namespace.Id == t.Cluster().DefaultNamespaceId {
@@ -105,7 +103,7 @@ func (t *txn) createToken(namespace *atollpb.Namespace, n NewToken) *Error {
 		return refuse(CodeInvalid, "expires_at", "expires_at is not in the future")
 	}
 	old := t.TokenByHash(n.Hash)
-	if old != nil && old.ExpiresMs != 0 && old.ExpiresMs <= t.timeMs && (old.NamespaceId == namespace.Id || t.Format() < 2) {
+	if old != nil && old.ExpiresMs != 0 && old.ExpiresMs <= t.timeMs && (old.NamespaceId == namespace.Id || !feature.RevokedTokens.EnabledAt(t.Format())) {
 		t.removeToken(old)
 		old = nil
 	}

@@ -9,7 +9,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/cluster/lineage"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc"
 )
 
@@ -208,7 +208,7 @@ func (f *FSM) Encode(p Proposal) ([]byte, error) {
 	}
 	// A claim with segments proves that all nodes have read their format version.
 	if c, ok := p.Command.(*RecordWitness); ok && len(c.Claim.GetSegments()) > 0 {
-		return f.codec.encode(p, max(state.Format(), lineage.Format))
+		return f.codec.encode(p, max(state.Format(), feature.Lineage.Format()))
 	}
 	if refusal := cmp.Or(state.CheckToken(p.TokenID, p.TimeMs), state.checkFormat(p.Command)); refusal != nil {
 		return nil, refusal

@@ -100,3 +100,13 @@ func tenantsOf(shards iter.Seq[Shard]) iter.Seq[*atollpb.Namespace] {
 
 // Deprecated: Use ReplicatedGroupIDs.
 func ReplicatedIn(n *atollpb.Namespace) uint32 { return cmp.Or(ReplicatedGroupIDs(n)...) }
+
+// The format versions that features need.
+//
+// Deprecated: Atoll's own code reads them from its table of features.
+const (
+	GroupsFormat       = 3
+	RequestAuditFormat = 4
+	RestoredFormat     = 4
+	NameHistoryFormat  = 5
+)

@@ -1,6 +1,9 @@
 package raftfsm
 
-import "github.com/atolldb/atoll/rpc/atollpb"
+import (
+	"github.com/atolldb/atoll/internal/feature"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
 
 // guaranteed reports whether a durability level requires a write to be replicated before it is acknowledged.
 func guaranteed(d atollpb.Durability) bool { return d >= atollpb.Durability_DURABILITY_REPLICATED }
@@ -8,7 +11,7 @@ func guaranteed(d atollpb.Durability) bool { return d >= atollpb.Durability_DURA
 // durabilityDemands returns the cluster format version that a durability level requires.
 func durabilityDemands(d atollpb.Durability) uint64 {
 	if guaranteed(d) {
-		return recordFormat
+		return feature.Failover.Format()
 	}
 	return 1
 }
@@ -22,7 +25,7 @@ func (t *txn) checkDurabilityAvailable(group uint32, field string, d atollpb.Dur
 		return refuse(CodeInvalid, field, "%s %d is unknown: use async, local, replicated or durable", field, d)
 	case !guaranteed(d):
 		return nil
-	case t.Format() < recordFormat: // Older releases apply the same log, so this error must be identical to theirs.
+	case !feature.Failover.EnabledAt(t.Format()): // Older releases apply the same log, so this error must be identical to theirs.
 		return refuse(CodeInvalid, field, "durability replicated and durable are not available in this version: use async or local")
 	}
 	if _, _, err := t.failoverConfig(group); err != nil {

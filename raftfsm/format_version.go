@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"fmt"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -48,7 +49,7 @@ func (r reader) FormatVersionForCommand(newest uint64) uint64 {
 // BootIDForCommand returns the boot id to put in a RegisterNode command. It returns "" in a cluster of format version 1, where the
 // command has no such field.
 func (r reader) BootIDForCommand(boot string) string {
-	if r.Format() < recordFormat {
+	if !feature.Failover.EnabledAt(r.Format()) {
 		return ""
 	}
 	return boot
@@ -57,7 +58,7 @@ func (r reader) BootIDForCommand(boot string) string {
 // TLSAddrForCommand returns the value of RegisterNode.RESPTLSAddr. It is empty while the command has no such field. The node then
 // registers again when the format version has been raised.
 func (r reader) TLSAddrForCommand(addr string) string {
-	if r.Format() < rpc.FormatTLSAddr {
+	if !feature.TLSAddress.EnabledAt(r.Format()) {
 		return ""
 	}
 	return addr

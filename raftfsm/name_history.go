@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/raftfsm/internal/tables"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/audit"
@@ -16,8 +17,6 @@ import (
 // the changes of names have a table of their own, which starts with those that the audit log has at that moment.
 
 const (
-	// NameHistoryFormat is the first format version that stores the history of names, and whose restores read a source by id.
-	NameHistoryFormat = 5
 	// nameChangesMax is the number of changes that are retained. Beyond it, the oldest is dropped.
 	nameChangesMax = 30_000
 )
@@ -62,7 +61,7 @@ func (r reader) NameHistory() []*NameChange {
 
 // beginNameHistory fills the table, when the cluster first has a format version that stores it.
 func (t *txn) beginNameHistory() {
-	if t.Format() < NameHistoryFormat || t.oldestNameChange() != nil {
+	if !feature.PastNames.EnabledAt(t.Format()) || t.oldestNameChange() != nil {
 		return
 	}
 	changes := t.auditedNameChanges()
@@ -76,7 +75,7 @@ func (t *txn) beginNameHistory() {
 
 // noteNameChange adds to the history if a namespace's new record has another name than the old one, which may be nil.
 func (t *txn) noteNameChange(old, n *atollpb.Namespace) {
-	if old == nil || activeName(old) == activeName(n) || t.Format() < NameHistoryFormat {
+	if old == nil || activeName(old) == activeName(n) || !feature.PastNames.EnabledAt(t.Format()) {
 		return
 	}
 	change := &NameChange{AtMs: t.timeMs, NamespaceID: n.Id, Before: activeName(old), After: activeName(n)}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -56,7 +57,7 @@ func (k LimitKind) String() string { return cmp.Or(limitNames[k], "unknown") }
 // Format returns the cluster format version from which the kind exists.
 func (k LimitKind) Format() uint64 {
 	if k == LimitExecutionMsPerSecond {
-		return 4
+		return feature.ExecutionLimit.Format()
 	}
 	return 1
 }

@@ -6,15 +6,12 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/internal/access/person"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // A request is authenticated when it arrives, and its command is applied later. The token may be revoked in between. So
 // a proposal carries the token's id, and the state machine checks it again at the command's place in the log.
-
-// tokenCheckFormat is the first format version whose log entries can carry Proposal.TokenID. Below it only Encode
-// checks the token, against the proposer's state.
-const tokenCheckFormat = 4
 
 // tokenPrefixID takes the place of the command's id in an entry that carries a token. The token's id follows, and then
 // the usual envelope. No command has this id.
@@ -85,10 +82,10 @@ func parseGrant(id string) (g SignInGrant, ok bool) {
 
 // tokenIDInFormat returns the part of Proposal.TokenID that the log can carry in a format version.
 func tokenIDInFormat(id string, format uint64) string {
-	if format < tokenCheckFormat {
+	if !feature.ProposalTokenCheck.EnabledAt(format) {
 		return ""
 	}
-	if format < person.Format {
+	if !feature.PersonRecords.EnabledAt(format) {
 		id, _, _ = strings.Cut(id, " ")
 	}
 	return id

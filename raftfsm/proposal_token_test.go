@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/feature"
 )
 
 // A command that was encoded while its token was valid is refused if the token is gone at its place in the log.
@@ -35,18 +37,18 @@ func TestP3TokenIsCheckedWhenApplied(t *testing.T) {
 		if _, err := m.Encode(p); !errors.Is(err, &Error{Code: CodeUnauthorized}) {
 			t.Errorf("encoding with the token %s: %v", p.TokenID, err)
 		}
-		if out := apply(encode(p, tokenCheckFormat)); !errors.Is(out.Err(), &Error{Code: CodeUnauthorized}) || m.State().Revision() != revoked.Revision {
+		if out := apply(encode(p, feature.ProposalTokenCheck.Format())); !errors.Is(out.Err(), &Error{Code: CodeUnauthorized}) || m.State().Revision() != revoked.Revision {
 			t.Errorf("applying with the token %s: %+v", p.TokenID, out)
 		}
 	}
 
 	// A token may revoke itself, and a retry of that entry still gets its result.
-	own := encode(Proposal{Command: &RevokeToken{TokenRef: TokenRef{ID: "own"}}, TokenID: "own", RequestID: "r"}, tokenCheckFormat)
+	own := encode(Proposal{Command: &RevokeToken{TokenRef: TokenRef{ID: "own"}}, TokenID: "own", RequestID: "r"}, feature.ProposalTokenCheck.Format())
 	if first, again := apply(own), apply(own); first.Refusal != nil || !again.Result.Repeated {
 		t.Errorf("%+v, and then %+v", first, again)
 	}
 
-	if !bytes.Equal(encode(Proposal{Command: create, TokenID: "expiring"}, tokenCheckFormat-1), encode(Proposal{Command: create}, tokenCheckFormat-1)) {
+	if !bytes.Equal(encode(Proposal{Command: create, TokenID: "expiring"}, feature.ProposalTokenCheck.Format()-1), encode(Proposal{Command: create}, feature.ProposalTokenCheck.Format()-1)) {
 		t.Error("earlier releases can't read the entry")
 	}
 }

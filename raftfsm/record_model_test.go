@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	grouprules "github.com/atolldb/atoll/rpc/group"
@@ -14,7 +15,7 @@ import (
 // drawGroup draws a command about the group's failover configuration in a third of the cases, and returns nil otherwise. Most
 // of the commands are valid in the current state.
 func drawGroup(t *rapid.T, s *State) Command {
-	if s.Format() < recordFormat || rapid.IntRange(0, 2).Draw(t, "group") > 0 {
+	if !feature.Failover.EnabledAt(s.Format()) || rapid.IntRange(0, 2).Draw(t, "group") > 0 {
 		return nil
 	}
 	node, boot := rapid.SampledFrom([]string{"n1", "n2", "n3"}).Draw(t, "node"), rapid.SampledFrom([]string{"1", "1", "1", "2"}).Draw(t, "boot")

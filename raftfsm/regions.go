@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/internal/cluster/region"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	grouprules "github.com/atolldb/atoll/rpc/group"
 )
@@ -45,7 +46,7 @@ func (r reader) configuredRegion(id string) (name string, registered bool) {
 // have no such field, and the node registers again later. A new node keeps its region, so that it is refused instead of becoming active.
 func (r reader) RegionForCommand(id, configured string) string {
 	_, registered := r.configuredRegion(id)
-	if registered && r.Format() < region.Format {
+	if registered && !feature.Regions.EnabledAt(r.Format()) {
 		return ""
 	}
 	return configured
@@ -74,9 +75,9 @@ func (r reader) validateRegion(name string) *Error {
 	if name == "" {
 		return nil
 	}
-	if r.Format() < region.Format {
+	if !feature.Regions.EnabledAt(r.Format()) {
 		return refuse(CodeUpgradePending, "region",
-			"a new node can have a region only from format version %d on, and the cluster has version %d: finish its upgrade first (atoll status)", region.Format, r.Format())
+			"a new node can have a region only from format version %d on, and the cluster has version %d: finish its upgrade first (atoll status)", feature.Regions.Format(), r.Format())
 	}
 	return validateID("region", name)
 }

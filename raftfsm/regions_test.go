@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/internal/cluster/region"
+	"github.com/atolldb/atoll/internal/feature"
 	grouprules "github.com/atolldb/atoll/rpc/group"
 )
 
@@ -93,7 +94,7 @@ func TestStandbyLeavesASetThatCanSpareIt(t *testing.T) {
 		"the lost node is removed": func(g switchingGroup) { g.do(&RemoveNode{ID: "b"}) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := switchingGroup{machine: clusterOf(t, region.Format), test: t}
+			g := switchingGroup{machine: clusterOf(t, feature.Regions.Format()), test: t}
 			g.do(registrationInRegion(g.State(), "a", ""))
 			g.do(registrationInRegion(g.State(), "b", ""))
 			g.do(registrationInRegion(g.State(), "x", "west"))

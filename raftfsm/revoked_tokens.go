@@ -3,7 +3,7 @@ package raftfsm
 import (
 	"cmp"
 
-	"github.com/atolldb/atoll/internal/access/person"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -45,11 +45,11 @@ func (r *revoked) encodeOrDecode(f *fields) {
 // recordRevokedHash stores the hash of a removed token, and drops the oldest hash if the table is full. Clusters of
 // format version 1 don't have this table.
 func (t *txn) recordRevokedHash(token *atollpb.Token, deleted bool) {
-	if t.Format() < 2 {
+	if !feature.RevokedTokens.EnabledAt(t.Format()) {
 		return
 	}
 	r := &revoked{token.Hash, t.index, token.NamespaceId, t.Namespace(token.NamespaceId).GetName(), deleted, nil}
-	if t.Format() >= person.Format {
+	if feature.PersonRecords.EnabledAt(t.Format()) {
 		r.origin = cmp.Or(inheritOrigin(t.originOf(token), ""), &atollpb.TokenOrigin{})
 	}
 	t.revoked = t.insertBounded(tableRevoked, indexRevision, r, t.revoked, RevokedMax)

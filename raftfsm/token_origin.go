@@ -12,9 +12,6 @@ import (
 // link to the creating token can't either, because that token may be revoked first. So each token gets a copy of its
 // creator's origin. The state machine takes the creator from the proposal, which covers every command that creates a token.
 
-// signInFormat is the only format version in which people could create tokens without being recorded.
-const signInFormat = 4
-
 // personActorPrefix is adminapi.PersonPrefix.
 const personActorPrefix = "user:"
 
@@ -82,7 +79,7 @@ func (t *txn) originOfNewToken(n NewToken) *atollpb.TokenOrigin {
 	return origin
 }
 
-// recoverOrigins runs once, when the cluster leaves signInFormat. It saves what the audit log still knows about the creators
+// recoverOrigins runs once, when the cluster leaves the format version of feature.SignIn. It saves what the audit log still knows about the creators
 // of tokens and invitations. The tokens that are older than the log may be very many, so one time in the cluster's record
 // stands for them.
 func (t *txn) recoverOrigins() {

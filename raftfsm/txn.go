@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/atolldb/atoll/internal/access/person"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/audit"
 	"google.golang.org/protobuf/proto"
@@ -45,15 +45,15 @@ func (t *txn) apply(p Proposal) (Result, *Error) {
 		return Result{}, refusal
 	}
 	formatBefore := t.Format()
-	if formatBefore >= person.Format {
+	if feature.PersonRecords.EnabledAt(formatBefore) {
 		t.creator = t.originOfCaller(p) // The command may remove the caller's token.
 		t.authorizedBy = p.TokenID
 	}
 	result, refusal := p.Command.apply(t)
-	if refusal != nil || t.Format() < person.Format {
+	if refusal != nil || !feature.PersonRecords.EnabledAt(t.Format()) {
 		return result, refusal
 	}
-	if formatBefore == signInFormat {
+	if formatBefore == feature.SignIn.Format() {
 		t.recoverOrigins()
 	}
 	t.endTemporaryTokens()

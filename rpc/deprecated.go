@@ -19,3 +19,14 @@ func (m *Mux) Handoff() net.Listener { return m.HandoffListener() }
 
 // Deprecated: Use BootstrapListener.
 func (m *Mux) Bootstrap() net.Listener { return m.BootstrapListener() }
+
+// The format versions that features need.
+//
+// Deprecated: Atoll's own code reads them from its table of features.
+const (
+	FormatClusterPubSub = 4
+	FormatMoveResume    = 4
+	FormatTLSAddr       = 4
+	FormatZones         = 5
+	FormatOlderDisks    = 5
+)

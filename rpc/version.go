@@ -24,19 +24,3 @@ func CheckWire(got uint32) error {
 // rejected. Once every node has told the leader that it reads a later version, raftfsm.RaiseFormat raises the cluster's
 // version. This can't be undone, because the earlier release may be unable to read what is written afterwards.
 const FormatNewest = 6
-
-// The format versions that features of both the metadata nodes and the data nodes need.
-const (
-	// FormatTLSAddr lets a data node register a second address, for clients with TLS.
-	FormatTLSAddr = 4
-	// FormatZones lets data nodes and metadata nodes register their zones.
-	FormatZones = 5
-	// FormatClusterPubSub lets data nodes relay the messages of a namespace in cluster mode to other groups.
-	FormatClusterPubSub = 4
-	// FormatMoveResume lets the source of a move continue its copy on a new stream.
-	FormatMoveResume = 4
-	// FormatOlderDisks lets a group record elections among restarted members, and stop when one of them has lost committed entries.
-	FormatOlderDisks = 5
-	// FormatDirectLog lets a replica receive the log on a connection of its own.
-	FormatDirectLog = 6
-)

@@ -4,7 +4,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/internal/feature"
 )
 
 // Cluster mode: channels.
@@ -19,7 +19,7 @@ func (c *command) usesNonShardChannels() bool {
 }
 
 // channelsSpanGroups reports whether all nodes relay messages to other groups.
-func (b *boundNamespace) channelsSpanGroups() bool { return b.format >= rpc.FormatClusterPubSub }
+func (b *boundNamespace) channelsSpanGroups() bool { return feature.ClusterPubSub.EnabledAt(b.format) }
 
 // hasOwnerOnlySubscriptions reports whether the session has subscriptions that only the owner of its namespace ns can serve. In
 // cluster mode, shard channels don't count, because followShards ends them when their slots leave. Any goroutine may call it.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -43,7 +43,7 @@ func TestClusterModeChannelsOutsideShard(t *testing.T) {
 // Nodes of an earlier release relay nothing to other groups, so a subscriber there would hear nothing.
 func TestClusterModeChannelsNeedTheFormatVersion(t *testing.T) {
 	c, f := clusterNode(t, nodeA, 2), inClusterMode(withSecondGroup(groupOf(102, nodeA, nodeA, nodeB), 2))
-	f.Cluster.FormatVersion = rpc.FormatClusterPubSub - 1
+	f.Cluster.FormatVersion = feature.ClusterPubSub.Format() - 1
 	c.bench.InstallView(t, f)
 	const moved = "(error) MOVED 0 " + nodeA
 	converse(t, c, otherPrimary, [][2]string{{"SUBSCRIBE news", moved}, {"PUBLISH news m", moved}, {"PUBSUB NUMPAT", "(integer) 0"}})

@@ -7,12 +7,10 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/limit/budget"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/feature"
 )
 
 const errFunctionFormat = Error("ERR functions can't be loaded until every node of the cluster runs this version of Atoll: atoll status lists the nodes to upgrade")
-
-// functionFormat is the lowest value of the cluster-wide format version at which all nodes support Redis functions.
-const functionFormat = 2
 
 func functionSpecs() []family.Spec {
 	const changes = family.FlagWrite | family.FlagNoScript | family.FlagExclusive
@@ -65,7 +63,7 @@ func (c *Ctx) functionsIn(tx *store.Tx) functions.Store {
 // loadLibrary runs a library's code to find out which functions it registers. It fails without running the code if
 // taken returns true for the library's name.
 func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (functions.Loaded, error) {
-	if c.handle.View().FormatVersion() < functionFormat {
+	if !feature.Functions.EnabledAt(c.handle.View().FormatVersion()) {
 		return functions.Loaded{}, errFunctionFormat
 	}
 	name, err := script.LibraryName(code)

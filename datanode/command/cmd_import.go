@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
@@ -50,10 +51,6 @@ const (
 // importsMax is the maximum number of imports in a namespace, all of which every node keeps in memory. It allows one
 // import for each shard of the largest Redis clusters.
 const importsMax = 1024
-
-// importFormat is the lowest value of the cluster-wide format version at which all nodes understand the rows that
-// record imports.
-const importFormat = 2
 
 func importSpecs() []family.Spec {
 	sub := func(name string, arity int, summary string, run func(*Ctx)) family.Spec {
@@ -133,7 +130,7 @@ func importBegin(c *Ctx) {
 	}
 	old, known := c.findImport(name)
 	switch {
-	case c.handle.View().FormatVersion() < importFormat:
+	case !feature.Imports.EnabledAt(c.handle.View().FormatVersion()):
 		c.Fail(errImportFormat)
 		return
 	case placement.Resharding(c.Session.ns.shards.of.OtherSettings()):

@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -157,7 +158,7 @@ func TestCopyOfSparseValueIsLimited(t *testing.T) {
 	for _, create := range []string{"BF.INSERT f CAPACITY 1000000 ITEMS a b c d e f", "SETBIT f 10000000 1"} {
 		m := newMemoryServer(t, datatype.DefaultLimits)
 		b, s := m.bench, m.session
-		setFormat(t, b, store.ReservedFormat-1)
+		setFormat(t, b, feature.BloomReservation.Format()-1)
 		b.Do(t, s, strings.Fields(create)...)
 		bound(t, b, &atollpb.Limits{Bytes: hard(400_000)})
 		expect(t, b, s, "COPY f "+long, "-LIMIT bytes", "RENAME f "+long, "-LIMIT bytes", "RENAMENX f "+long, "-LIMIT bytes",
@@ -215,9 +216,9 @@ func TestReservedBloomFillsAtTheLimit(t *testing.T) {
 // A filter of an earlier format version counts only its stored pieces, also after the upgrade.
 func TestBloomOfEarlierFormatReservesNothing(t *testing.T) {
 	m := newMemoryServer(t, datatype.DefaultLimits)
-	setFormat(t, m.bench, store.ReservedFormat-1)
+	setFormat(t, m.bench, feature.BloomReservation.Format()-1)
 	expect(t, m.bench, m.session, "BF.RESERVE f 0.01 300000", "+OK")
-	setFormat(t, m.bench, store.ReservedFormat)
+	setFormat(t, m.bench, feature.BloomReservation.Format())
 	expect(t, m.bench, m.session, "BF.ADD f a", ":1")
 	if used := m.store().Usage(commandtest.AID).Bytes; used > 1000 {
 		t.Errorf("the filter counts as %d bytes", used)
@@ -228,7 +229,7 @@ func TestBloomOfEarlierFormatReservesNothing(t *testing.T) {
 func TestBloomGrowthIsEstimated(t *testing.T) {
 	m := newMemoryServer(t, datatype.DefaultLimits)
 	b, s := m.bench, m.session
-	setFormat(t, b, store.ReservedFormat-1)
+	setFormat(t, b, feature.BloomReservation.Format()-1)
 	long := strings.Repeat("k", 3000)
 	for _, c := range [][2]string{
 		{"BF.RESERVE f 0.0001 1000000", "BF.MADD f a b c"},

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/internal/peer/writestream"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )
@@ -45,7 +46,7 @@ func (from *ForwardOrigin) streamSettings() writestream.Settings {
 // callPrimary has the primary execute the batch, and takes its replies. Its errors are those of Node.Forward.
 func (f *forwardedBatch) callPrimary(ctx context.Context) error {
 	e, c := f.ex, &f.s.writeStream
-	if e.openWriteStream == nil || f.s.ns.format < writestream.Format {
+	if e.openWriteStream == nil || !feature.WriteStreams.EnabledAt(f.s.ns.format) {
 		return e.node.Forward(ctx, f.from, f.calls, f.handleReply)
 	}
 	if c.stream != nil && c.stream.Sent() || c.isReady() {

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/feature"
 	"pgregory.net/rapid"
 )
 
@@ -16,7 +17,7 @@ import (
 func TestOracleListsWithGaps(t *testing.T) {
 	dial := compare.Redis(t, oneNode...)
 	setChecks(t, 5, len(families))
-	for _, format := range []uint64{store.ListGapsFormat - 1, store.ListGapsFormat} {
+	for _, format := range []uint64{feature.ListGaps.Format() - 1, feature.ListGaps.Format()} {
 		o := &oracle{redis: dial(), atoll: newMemoryServer(t, datatype.LimitsOf(4, 90)), proto: 2}
 		setFormat(t, o.atoll.bench, format)
 		withGaps := 0
@@ -31,7 +32,7 @@ func TestOracleListsWithGaps(t *testing.T) {
 			}
 		}
 		rapid.Check(t, func(t *rapid.T) { o.check(t, editedListStep) })
-		if (withGaps > 0) != (format >= store.ListGapsFormat) {
+		if (withGaps > 0) != (feature.ListGaps.EnabledAt(format)) {
 			t.Errorf("at format version %d, a list had gaps %d times", format, withGaps)
 		}
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/failover/topology"
 	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/shard/slotspan"
-	"github.com/atolldb/atoll/datanode/internal/scripting/scriptsync"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 )
 
 // Namespaces of other groups, and namespaces that move.
@@ -112,7 +112,7 @@ func (e *Executor) followShards(s *Session, v *tenant.View, was *shardMap) {
 	}
 	if moved {
 		s.writes = sessionWrites{}
-		if v.FormatVersion() < scriptsync.Format && !ns.ClusterMode && s.kind.has(servesClient) {
+		if !feature.ScriptCopies.EnabledAt(v.FormatVersion()) && !ns.ClusterMode && s.kind.has(servesClient) {
 			s.scripts.maybeLost = true // Also if the namespace has come back.
 		}
 		subscribes := s.hasOwnerOnlySubscriptions(ns)

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/shard/route"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -57,7 +58,7 @@ func (e *Executor) publishAtHome(m *Message) int {
 // transaction needn't, because the home answers these commands itself (runsOnPrimary).
 func (c *Ctx) subscribers() pubsub.Counter {
 	s, st := c.Session, c.Session.ns.state
-	if !s.kind.has(servesRouter) || !s.script.running || s.ns.format < route.FormatSubscriberQuery {
+	if !s.kind.has(servesRouter) || !s.script.running || !feature.SubscriberQuery.EnabledAt(s.ns.format) {
 		return &st.hub
 	}
 	if v := s.auth.view; !deliversAtHome(v, st.id) || v.GroupOf(st.id).GetPrimary() == c.ex.nodeID() {

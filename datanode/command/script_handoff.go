@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )
@@ -46,7 +47,7 @@ func (state *sessionScripts) reset() {
 
 // copiesScripts reports whether scripts follow their namespace in view v, which may be nil.
 func (e *Executor) copiesScripts(v *tenant.View) bool {
-	return e.scriptSync != nil && v != nil && v.FormatVersion() >= scriptsync.Format
+	return e.scriptSync != nil && v != nil && feature.ScriptCopies.EnabledAt(v.FormatVersion())
 }
 
 // usesScriptsBySHA reports whether the session's client may rely on cached scripts. Such a session follows a move while it is idle, so

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/access/acl"
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 )
 
 // The executor's side of the search commands.
@@ -164,7 +165,7 @@ func (h *searchHost) Authorize(prefixes []string, need acl.Access) error {
 
 func (h *searchHost) CheckCreate() error {
 	switch ns := h.handle.View().Namespace(h.Session.ns.state.id); {
-	case h.Format < search.FormatVersion:
+	case !feature.Search.EnabledAt(h.Format):
 		return errSearchFormat
 	case ns.Sharded() || placement.Resharding(ns.OtherSettings()):
 		return errSearchSharded

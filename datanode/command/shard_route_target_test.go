@@ -18,6 +18,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/peer/multiplex"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/protobuf/proto"
 )
@@ -41,7 +42,7 @@ func newRoutedSession(t *testing.T, format uint64) (*commandtest.Bench, *command
 }
 
 func TestRoutedSessionRefusals(t *testing.T) {
-	const newest = route.FormatSubscriberQuery
+	newest := feature.SubscriberQuery.Format()
 	type list = []string
 	refusal := string(route.EncodeNotice(&atollpb.RouteNotice{Refused: true}))
 	script := list{"EVAL", "redis.call('SET', 'a', 1) return redis.pcall('PUBLISH', 'news', 'm')", "1", "a"}
@@ -91,7 +92,7 @@ func connectToFakeNode(t *testing.T, serve func(*multiplex.Stream)) *multiplex.C
 }
 
 func TestRoutedScriptsShareOneQueryPerBatch(t *testing.T) {
-	b, s := newRoutedSession(t, route.FormatSubscriberQuery)
+	b, s := newRoutedSession(t, feature.SubscriberQuery.Format())
 	report, _ := proto.Marshal(&atollpb.SubscriberReport{Complete: true, Patterns: 3})
 	home := connectToFakeNode(t, func(stream *multiplex.Stream) { _, _ = fmt.Fprintf(stream, "$%d\r\n%s\r\n", len(report), report) })
 	queries := 0
@@ -109,7 +110,7 @@ func TestRoutedScriptsShareOneQueryPerBatch(t *testing.T) {
 }
 
 func TestRoutedScriptStopsWaitingForRoleChange(t *testing.T) {
-	b, s := newRoutedSession(t, route.FormatSubscriberQuery)
+	b, s := newRoutedSession(t, feature.SubscriberQuery.Format())
 	var switchover sync.WaitGroup
 	b.Executor.SetOpenRoute(func(ctx context.Context, _ *tenant.View, _ string, _ *atollpb.HandoffSession) (*multiplex.Stream, error) {
 		switchover.Go(func() { b.Node.Data.StopWrites(store.Quiesced) })
@@ -129,7 +130,7 @@ func TestRoutedScriptStopsWaitingForRoleChange(t *testing.T) {
 }
 
 func TestRoutedScriptMustDeclarePatternTag(t *testing.T) {
-	b, s := newRoutedSession(t, route.FormatSubscriberQuery)
+	b, s := newRoutedSession(t, feature.SubscriberQuery.Format())
 	const script = "return redis.call('KEYS', '{a}:*')"
 	got := b.Pipeline(t, s, []string{"EVAL", script, "0"}, []string{"EVAL", script, "1", "{a}"})
 	if !strings.Contains(got, "Declare a key with the hash tag") || !strings.HasSuffix(got, "\r\n*0\r\n") {

@@ -5,6 +5,7 @@ import (
 	"math/bits"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/feature"
 )
 
 // A Bloom filter is a BloomHeader and a byte array, which holds the bit arrays of all sub-filters, oldest first. A small
@@ -29,7 +30,7 @@ type Bloom struct {
 	header BloomHeader // Nil if the key doesn't exist.
 	inline []byte      // The byte array, unless the filter is spread.
 	probes int64       // The number of bits that the command may still test.
-	// The filter counts with its full size (store.Row.IsChargedFullSize). One from before store.ReservedFormat doesn't, so that
+	// The filter counts with its full size (store.Row.IsChargedFullSize). One from before feature.BloomReservation doesn't, so that
 	// an upgrade doesn't change a namespace's usage.
 	reserves bool
 }
@@ -45,7 +46,7 @@ func (b *Bloom) Open(s *Space, key []byte) error {
 		check(errCorrupt)
 	}
 	b.header, b.inline, b.probes = h, b.row.Data[len(h):], bloomProbesMax
-	b.reserves = s.Format >= store.ReservedFormat && (!b.row.Spread || b.row.IsChargedFullSize())
+	b.reserves = feature.BloomReservation.EnabledAt(s.Format) && (!b.row.Spread || b.row.IsChargedFullSize())
 	return nil
 }
 
@@ -63,7 +64,7 @@ func (b *Bloom) Create(s *Space, key []byte, h BloomHeader, expireMS int64) erro
 }
 
 func (b *Bloom) create(s *Space, key []byte, h BloomHeader, expireMS int64) {
-	*b = Bloom{pieces: pieces{s.newCollection(key, store.TypeBloom)}, probes: bloomProbesMax, reserves: s.Format >= store.ReservedFormat}
+	*b = Bloom{pieces: pieces{s.newCollection(key, store.TypeBloom)}, probes: bloomProbesMax, reserves: feature.BloomReservation.EnabledAt(s.Format)}
 	b.row.ExpireMS = expireMS
 	b.resize(h)
 }

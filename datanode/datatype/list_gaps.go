@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/feature"
 )
 
 // With consecutive indexes, any position of a list is one lookup away, but a change in the middle has to move up to half
@@ -26,7 +27,7 @@ import (
 // Removing one element therefore moves at most 1/gapsMax of the list, and normally no more than the shorter side. LINSERT
 // into a long part of a list that has no gaps yet may rewrite the list. Near a wide gap, it costs about as much as a removal.
 //
-// Below store.ListGapsFormat no gaps are allowed, so only the longest segment stays in place.
+// Below feature.ListGaps no gaps are allowed, so only the longest segment stays in place.
 
 const (
 	// gapsMax is the most gaps that a list has. Each adds about 4 bytes to the key row, which every push and pop writes.
@@ -48,7 +49,7 @@ type segment struct {
 const segmentBytes = 40
 
 func (l *List) gapsAllowed() int {
-	if l.Format < store.ListGapsFormat {
+	if !feature.ListGaps.EnabledAt(l.Format) {
 		return 0
 	}
 	return gapsMax

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -33,7 +34,7 @@ func newEditedList(t *testing.T, limits datatype.Limits) *editedList {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	o.RowCacheBytes = 16 << 20
 	b := &bench{store: storetest.OpenWith(t, o), limits: limits}
-	return &editedList{bench: b, rng: rand.New(rand.NewPCG(seedtest.Seed(t), 0)), key: []byte("list"), format: store.ListGapsFormat}
+	return &editedList{bench: b, rng: rand.New(rand.NewPCG(seedtest.Seed(t), 0)), key: []byte("list"), format: feature.ListGaps.Format()}
 }
 
 func (e *editedList) fresh() string {
@@ -187,7 +188,7 @@ func TestListGapsModel(t *testing.T) {
 		e.write(t, func(s datatype.Space) { s.Tx.FlushAll() })
 		// The large elements make some changes large enough for a rewrite.
 		shape := []struct{ size, padding, steps int }{{900, 0, 300}, {3, 0, 100}, {60, 0, 200}, {60, 100_000, 15}}[round%4]
-		e.model, e.padding, e.format = nil, shape.padding, store.ListGapsFormat
+		e.model, e.padding, e.format = nil, shape.padding, feature.ListGaps.Format()
 		e.limits.List.Bytes = []int{200, 1}[round/4%2] // With the second limit, even single elements stay between gaps.
 		e.fill(t, shape.size)
 		for step := range shape.steps {
@@ -217,7 +218,7 @@ func TestListGapsModel(t *testing.T) {
 func transition(t *testing.T, before, after store.Row, format uint64) string {
 	was, is := gapsOf(before), gapsOf(after)
 	switch {
-	case is > gapsMax || is > was && format < store.ListGapsFormat:
+	case is > gapsMax || is > was && !feature.ListGaps.EnabledAt(format):
 		t.Fatalf("a list with %d gaps has got %d at format version %d", was, is, format)
 	case before.Version != after.Version:
 		return "new version"
@@ -233,7 +234,7 @@ func transition(t *testing.T, before, after store.Row, format uint64) string {
 
 // A change that would move much of a list rewrites it. After an insertion, the new rows have gaps if the format allows them.
 func TestListGapsRewrite(t *testing.T) {
-	for format, want := range map[uint64]int{store.ListGapsFormat - 1: 0, store.ListGapsFormat: gapsMax / 2} {
+	for format, want := range map[uint64]int{feature.ListGaps.Format() - 1: 0, store.ListGapsFormat: gapsMax / 2} {
 		e := newEditedList(t, datatype.DefaultLimits)
 		e.format, e.padding = format, 4000
 		e.fill(t, 1000)
@@ -270,7 +271,7 @@ func TestListGapsRewrite(t *testing.T) {
 
 // A move to unused indexes writes and deletes a row for each element, so it may be too much work where a move by one index isn't.
 func TestListMoveCountsDeletedRows(t *testing.T) {
-	for format, want := range map[uint64]bool{store.ListGapsFormat - 1: false, store.ListGapsFormat: true} {
+	for format, want := range map[uint64]bool{feature.ListGaps.Format() - 1: false, store.ListGapsFormat: true} {
 		e := newEditedList(t, datatype.DefaultLimits)
 		e.format = format
 		e.fill(t, 19200)
@@ -286,7 +287,7 @@ func TestListMoveCountsDeletedRows(t *testing.T) {
 
 // A change beside a few very large elements moves the many small ones on its other side, and doesn't rewrite the list.
 func TestListMovesTheLighterSide(t *testing.T) {
-	for _, format := range []uint64{store.ListGapsFormat - 1, store.ListGapsFormat} {
+	for _, format := range []uint64{feature.ListGaps.Format() - 1, feature.ListGaps.Format()} {
 		for front, at := range map[bool]int{true: 6, false: 998} {
 			for _, insert := range []bool{true, false} {
 				e := newEditedList(t, datatype.DefaultLimits)

@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/feature"
 	"pgregory.net/rapid"
 )
 
@@ -25,7 +26,7 @@ func TestListModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b.write(t, func(s datatype.Space) { s.Tx.FlushAll() })
 		var model []string
-		format := rapid.Uint64Range(store.ListGapsFormat-1, store.ListGapsFormat).Draw(t, "format")
+		format := rapid.Uint64Range(feature.ListGaps.Format()-1, feature.ListGaps.Format()).Draw(t, "format")
 		for range rapid.IntRange(1, 12).Draw(t, "runs") {
 			b.write(t, func(s datatype.Space) {
 				s.Format = format

@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/analysis"
 	"github.com/atolldb/atoll/datanode/internal/search/exchange"
+	"github.com/atolldb/atoll/internal/feature"
 )
 
 // Indexes holds the definitions of a source's search indexes. The zero value is empty.
@@ -244,7 +244,7 @@ func (t *Target) SetIndexes(ctx context.Context, db int, want *Indexes) error {
 // fitFormat returns x without its defaults of queries, and reports that, if the target's cluster can't store them yet.
 func (t *Target) fitFormat(x *exchange.Index) *exchange.Index {
 	hasDefaults := x.Err == nil && (x.Dialect != 0 || x.NoDefaultLimit)
-	if !hasDefaults || t.format != search.FormatVersion {
+	if !hasDefaults || t.format != feature.Search.Format() {
 		return x
 	}
 	if !t.preparingIndexes {

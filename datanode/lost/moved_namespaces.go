@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -19,9 +20,6 @@ import (
 // namespace's placement and in the owner's copy. From then on the namespace's listed keys are Unknown.
 //
 // A list without the record, such as that of an earlier release, trusts only namespaces that have never moved.
-
-// formatPlacedBy is the first cluster format version in which every node can read Summary.PlacedBy.
-const formatPlacedBy = 4
 
 // errMoved is the reason why a lost write is not written back to a namespace that has moved.
 var errMoved = errors.New("the namespace has moved between groups, so the key may have changed since the failover: use --into to copy the lost value into another namespace for comparison, or --overwrite to replace the current value")
@@ -67,7 +65,7 @@ func (m *Manager) markMovedKeysUnknown(name string, list *List) error {
 
 // moveIDsByNamespace returns the value of Summary.PlacedBy for the store from which a list is built.
 func (m *Manager) moveIDsByNamespace(from *store.Store, listed map[uint64]uint64) map[uint64]uint64 {
-	if v := m.cfg.Views.Current(); v == nil || v.FormatVersion() < formatPlacedBy {
+	if v := m.cfg.Views.Current(); v == nil || !feature.LostPlacedBy.EnabledAt(v.FormatVersion()) {
 		return nil
 	}
 	placedBy := map[uint64]uint64{}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/protobuf/proto"
@@ -50,7 +51,7 @@ func TestTailWithArrival(t *testing.T) {
 	k, found := newForkedFixture(t, vfs.NewMem())
 	k.arrive(10)
 	for placedBy, wantSave := range map[uint64]bool{0: false, 10: true} {
-		k.place(formatPlacedBy, placedBy)
+		k.place(feature.LostPlacedBy.Format(), placedBy)
 		found, err := k.m.readDivergedTail(t.Context(), k.Store, found.fork)
 		if must(t, err); found.truncated != wantSave {
 			t.Errorf("placed by %d: the save is kept: %t", placedBy, found.truncated)
@@ -80,7 +81,7 @@ func TestMovesMakeKeysUnknown(t *testing.T) {
 	for _, c := range []struct {
 		format, placedBy uint64
 		want             State
-	}{{formatPlacedBy, 10, Unchanged}, {formatPlacedBy, 20, Unknown}, {formatPlacedBy - 1, 10, Unknown}} {
+	}{{feature.LostPlacedBy.Format(), 10, Unchanged}, {feature.LostPlacedBy.Format(), 20, Unknown}, {feature.LostPlacedBy.Format() - 1, 10, Unknown}} {
 		k := newFixture(t, vfs.NewMem())
 		k.arrive(10)
 		k.place(c.format, 10)

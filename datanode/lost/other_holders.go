@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/peer/recipient"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/cluster/region"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"
@@ -27,9 +28,6 @@ import (
 // A silent node in this node's region may have restored the same keys, so each changed key is then reported as refused. Silent nodes of
 // other regions are ignored, because a lost region would make every restore incomplete.
 
-// formatFind is the first cluster format version with the call FindLost.
-const formatFind = 6
-
 // otherHolders is what a node knows about the lists of its group's other nodes.
 type otherHolders struct {
 	withLists   []*logClient
@@ -40,7 +38,7 @@ type otherHolders struct {
 func (m *Manager) findOtherHolders(ctx context.Context) (otherHolders, error) {
 	var holders otherHolders
 	view := m.cfg.Views.Current()
-	if view == nil || view.FormatVersion() < formatFind || len(m.cfg.Saves.ListByPrefix(lostPrefix)) == 0 {
+	if view == nil || !feature.FindLost.EnabledAt(view.FormatVersion()) || len(m.cfg.Saves.ListByPrefix(lostPrefix)) == 0 {
 		return holders, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, memberWait)

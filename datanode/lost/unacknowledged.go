@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )
@@ -19,7 +20,6 @@ import (
 //
 // The log doesn't record an entry's durability, so this is concluded from the view. Any doubt makes a write count as lost.
 const (
-	unacknowledgedFormat = 4 // The first format version in which a list may have the state Unacknowledged.
 	// settingsAge is how old a namespace's record must be at a write, if it has changed in the write's epoch. An entry
 	// can combine commands that began before and after such a change.
 	settingsAge = time.Minute
@@ -32,7 +32,7 @@ func (m *Manager) UnacknowledgedKeys() uint64 { return uint64(m.lists.unacknowle
 
 // awaitFailover waits for the view in which the primary's epoch has begun. Without it, all writes count as lost.
 func (m *Manager) awaitFailover(ctx context.Context, epoch uint64) {
-	if v := m.cfg.Views.Current(); v != nil && v.FormatVersion() >= unacknowledgedFormat {
+	if v := m.cfg.Views.Current(); v != nil && feature.LostUnacknowledged.EnabledAt(v.FormatVersion()) {
 		ctx, cancel := context.WithTimeout(ctx, failoverViewWait)
 		defer cancel()
 		_, _ = m.cfg.Views.Wait(ctx, epoch) // The metadata service may be down, which must not keep this node from syncing.
@@ -43,7 +43,7 @@ func (m *Manager) awaitFailover(ctx context.Context, epoch uint64) {
 // returns their number. It marks none if the list may lack keys, because those may have acknowledged writes.
 func (m *Manager) markUnacknowledged(ctx context.Context, s *store.Store, t tail, dir string) (count uint64, err error) {
 	v := m.cfg.Views.Current()
-	if v == nil || v.FormatVersion() < unacknowledgedFormat || t.truncated {
+	if v == nil || !feature.LostUnacknowledged.EnabledAt(v.FormatVersion()) || t.truncated {
 		return 0, nil
 	}
 	f := failover{view: v, self: m.cfg.NodeID}

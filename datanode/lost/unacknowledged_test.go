@@ -6,6 +6,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -78,7 +79,7 @@ func TestIncompleteListCountsAsLost(t *testing.T) {
 		}.WriteProto(g)
 		tenanttest.Install(t, k.Views, &atollpb.ViewFrame{
 			Full: true, Last: true, Revision: 2, Groups: []*atollpb.Group{g},
-			Cluster:    &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: listedID, FormatVersion: unacknowledgedFormat},
+			Cluster:    &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: listedID, FormatVersion: feature.LostUnacknowledged.Format()},
 			Namespaces: []*atollpb.Namespace{{Id: listedID, Name: "__namespace", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Durability: atollpb.Durability_DURABILITY_REPLICATED}},
 		})
 

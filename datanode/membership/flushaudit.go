@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -51,7 +52,7 @@ func (f *FlushReporter) Run(ctx context.Context) {
 			return
 		}
 		// Below cluster format 2 the service can't record flushes. The counts are kept for a later window.
-		if v := f.Views.Current(); v == nil || v.FormatVersion() < 2 {
+		if v := f.Views.Current(); v == nil || !feature.FlushAudit.EnabledAt(v.FormatVersion()) {
 			continue
 		}
 		if !f.report(ctx, f.Flushes.TakeFlushes()) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/cluster/placement"
-	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -26,7 +26,7 @@ import (
 
 // relaysOutside reports whether all nodes take messages from other groups. v may be nil.
 func relaysOutside(v *tenant.View) bool {
-	return v != nil && v.FormatVersion() >= rpc.FormatClusterPubSub
+	return v != nil && feature.ClusterPubSub.EnabledAt(v.FormatVersion())
 }
 
 // inClusterMode returns a namespace if it is in cluster mode, and otherwise nil.
@@ -66,7 +66,7 @@ func (r *Relay) publishToOtherGroups(m *Message) {
 
 // eventsStayInGroup reports whether the keyspace events of a namespace in cluster mode are only for the group that has their key.
 func eventsStayInGroup(v *tenant.View, ns *tenant.Namespace) bool {
-	return ns.Sharded() && v.FormatVersion() >= placement.LocalEventsFormat && !ns.OtherSettings().GetBroadcastEvents()
+	return ns.Sharded() && feature.LocalEvents.EnabledAt(v.FormatVersion()) && !ns.OtherSettings().GetBroadcastEvents()
 }
 
 // hasOwned reports whether a group owns one of the namespace's shards, or is a past owner that the placements remember.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
-	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -32,7 +32,7 @@ func separate(t *testing.T, format uint64) []*node {
 }
 
 func TestClusterModeReachesOtherGroups(t *testing.T) {
-	nodes := separate(t, rpc.FormatClusterPubSub)
+	nodes := separate(t, feature.ClusterPubSub.Format())
 	run(t, nodes)
 	for _, n := range nodes {
 		eventually(t, "the peers", func() bool { return n.outsiders.Load() != nil })
@@ -52,7 +52,7 @@ func TestClusterModeReachesOtherGroups(t *testing.T) {
 
 // A node of an earlier release would refuse the stream.
 func TestOtherGroupsNeedTheFormatVersion(t *testing.T) {
-	n := separate(t, rpc.FormatClusterPubSub-1)[0]
+	n := separate(t, feature.ClusterPubSub.Format()-1)[0]
 	if got := n.destinations(n.cfg.Views.Current()); len(got) > 0 {
 		t.Errorf("the node sends to %v", got)
 	}

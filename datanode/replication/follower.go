@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
@@ -262,7 +263,7 @@ func (f *follower) openLogStream(ctx context.Context, shared atollpb.Replication
 // hasDirectLog reports whether every node of the cluster serves its log on direct connections.
 func (m *Member) hasDirectLog() bool {
 	v := m.cfg.Views.Current()
-	return m.cfg.DirectConn != nil && v != nil && v.FormatVersion() >= rpc.FormatDirectLog
+	return m.cfg.DirectConn != nil && v != nil && feature.DirectLog.EnabledAt(v.FormatVersion())
 }
 
 func (f *follower) buildHello(ctx context.Context, s *store.Store) *atollpb.SinkHello {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/seedtest"
@@ -199,7 +199,7 @@ func TestDirectConnectionWaitsForTheFormatVersion(t *testing.T) {
 		for _, step := range []struct {
 			format uint64
 			dials  int64
-		}{{rpc.FormatDirectLog - 1, 0}, {rpc.FormatDirectLog, 1}} {
+		}{{feature.DirectLog.Format() - 1, 0}, {feature.DirectLog.Format(), 1}} {
 			c.change(func() { c.format = step.format }, nodes...)
 			time.Sleep(4 * heartbeatEvery)
 			_, err := nodes[0].write("k", "v", store.Replicated)

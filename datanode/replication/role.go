@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )
@@ -211,7 +212,7 @@ func (m *Member) groupRecord(p Placement, v *tenant.View) (group.Record, bool) {
 // register again. A legacy group records no boot ids, so the result is true there. The exception is the primary of a
 // legacy group that is due for the upgrade to automatic failover.
 func (m *Member) IsRegistered(v *tenant.View) bool {
-	if v.Cluster().GetFormatVersion() < 2 {
+	if !feature.Failover.EnabledAt(v.Cluster().GetFormatVersion()) {
 		return true
 	}
 	g := v.Group(m.GroupID())

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 	"github.com/atolldb/atoll/rpc/group"
 )
@@ -20,7 +21,6 @@ import (
 const (
 	uncommittedFile       = "uncommitted.json"
 	uncommittedFileFormat = 1
-	uncommittedSince      = 6 // The first format version with uncommittedFile. Before it, a restart forgets the index.
 )
 
 type uncommittedNote struct {
@@ -49,7 +49,7 @@ func (m *Member) storeUncommitted(generation uint64, mark *uncommittedSync) erro
 	if mark == nil {
 		return m.removeUncommitted(generation)
 	}
-	if m.cfg.Views.Current().FormatVersion() < uncommittedSince {
+	if !feature.UncommittedSync.EnabledAt(m.cfg.Views.Current().FormatVersion()) {
 		return nil
 	}
 	note := uncommittedNote{Format: uncommittedFileFormat, Index: mark.index}

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/internal/forwarding/handoff"
 	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/feature"
 )
 
 const (
@@ -17,8 +18,6 @@ const (
 	// out of file descriptors.
 	acceptBackoffMin = 5 * time.Millisecond
 	acceptBackoffMax = time.Second
-
-	handoffFormat = 3 // The format version of the first release with handoffs.
 
 	errMaxClients = command.Error("ERR max number of clients reached")
 )
@@ -86,7 +85,7 @@ func (s *Server) startConn(l Listener, nc net.Conn, peer command.Peer) {
 // clients as the node's own address does.
 func (s *Server) allNodesAcceptHandoffs() bool {
 	v := s.Views.Current()
-	return v == nil || v.FormatVersion() >= handoffFormat
+	return v == nil || feature.Handoff.EnabledAt(v.FormatVersion())
 }
 
 // register adds a connection on a socket, or returns nil if there are too many clients. id is the client's ID on

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"
 )
@@ -22,9 +22,9 @@ func (o *restoreJob) functionsToCopy(rows *store.Store) (list []*atollpb.PastFun
 	defer tx.End()
 	from := functionSpace(&tx)
 	for name := range tx.Keys(from.DB, store.KeyBounds{}) {
-		if string(name) == datatype.SearchSettingsKey && o.view.FormatVersion() < search.SettingsFormat {
+		if string(name) == datatype.SearchSettingsKey && !feature.SearchSettings.EnabledAt(o.view.FormatVersion()) {
 			return nil, refuseOwner(codes.Aborted, "the data to restore has settings of FT.CONFIG, which need the cluster's format version %d: "+
-				"upgrade all nodes and end any hold with atoll upgrade finish", search.SettingsFormat)
+				"upgrade all nodes and end any hold with atoll upgrade finish", feature.SearchSettings.Format())
 		}
 		list = append(list, &atollpb.PastFunction{Name: bytes.Clone(name)})
 	}

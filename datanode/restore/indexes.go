@@ -4,16 +4,16 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/atolldb/atoll/datanode/internal/search"
 	"github.com/atolldb/atoll/datanode/internal/search/index"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/feature"
 	"google.golang.org/grpc/codes"
 )
 
 // restoresIndexes reports whether the job copies the rows of the source's search indexes. A restore of selected keys doesn't: it
 // writes them as a client would, so the target's own indexes take them in.
 func (o *restoreJob) restoresIndexes() bool {
-	return o.request.GetOnly() == "" && !o.target.Sharded() && o.view.FormatVersion() >= search.FormatVersion
+	return o.request.GetOnly() == "" && !o.target.Sharded() && feature.Search.EnabledAt(o.view.FormatVersion())
 }
 
 // checkIndexes refuses to restore whole databases with search indexes into a target that can't have any.
@@ -23,7 +23,7 @@ func (o *restoreJob) checkIndexes(rows *store.Store) error {
 	case o.restoresIndexes(), o.request.GetOnly() != "", !rows.Shard(o.source).HasIndexes():
 		return nil
 	case !o.target.Sharded():
-		return refuseOwner(codes.Aborted, "the data to restore has search indexes, which need the cluster's format version %d: upgrade all nodes, %s", search.FormatVersion, advice)
+		return refuseOwner(codes.Aborted, "the data to restore has search indexes, which need the cluster's format version %d: upgrade all nodes, %s", feature.Search.Format(), advice)
 	case o.request.GetMissing(): // A lost shard is recovered from its parent, whose indexes were dropped before the split.
 		return nil
 	}
@@ -42,9 +42,9 @@ func (o *restoreJob) checkFormat(row *store.Row) error {
 // checkPending refuses to copy the marker of a pending index update while some of the cluster's nodes may ignore it.
 func (o *restoreJob) checkPending(row []byte) error {
 	isMarker := store.IsIndexRow(row) && len(row) > 1 && row[1] == store.PendingPrefix
-	if isMarker && o.view.FormatVersion() < search.PendingFormat {
+	if isMarker && !feature.PendingIndexUpdates.EnabledAt(o.view.FormatVersion()) {
 		return refuseOwner(codes.Aborted, "the data to restore has unfinished updates of search indexes, which need the cluster's format "+
-			"version %d: upgrade all nodes and end any hold with atoll upgrade finish, or restore only the keys (--only '*')", search.PendingFormat)
+			"version %d: upgrade all nodes and end any hold with atoll upgrade finish, or restore only the keys (--only '*')", feature.PendingIndexUpdates.Format())
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -58,9 +59,6 @@ type Backups interface {
 	// FetchPointInTime downloads that backup, and reports its progress in bytes.
 	FetchPointInTime(ctx context.Context, group uint32, at time.Time, progress func(done, total uint64)) (*save.PointInTime, error)
 }
-
-// formatNeeded is the first cluster format version in which every node can replace a namespace's data atomically.
-const formatNeeded = 2
 
 // Jobs runs a node's restores, one at a time. Those of namespaces' owners wait in a queue (owner_queue.go).
 type Jobs struct {
@@ -231,7 +229,7 @@ func (j *Jobs) newJob(ctx context.Context, s *store.Store, r *atollpb.RestoreReq
 	if err != nil {
 		return nil, status.FromContextError(err).Err()
 	}
-	if view.FormatVersion() < formatNeeded {
+	if !feature.NamespaceRestore.EnabledAt(view.FormatVersion()) {
 		return nil, status.Error(codes.FailedPrecondition, "this restore needs a newer release than some nodes of the cluster run: upgrade them first")
 	}
 	o := &restoreJob{jobs: j, store: s, group: j.cfg.Group(), view: view, request: r, status: new(restoreStatus)}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -16,8 +17,7 @@ import (
 // what was written while it was promoted. The primary then asks its replicas, with a ReadPast request whose operation is SHOW. The first
 // replica that can rebuild the data sends it, as the primary of another group would.
 const (
-	replicaSourceFormat = 6               // The first format version in which replicas answer ReadPast.
-	replicaOfferWait    = 3 * time.Second // How long a replica that doesn't answer delays the search in the backups.
+	replicaOfferWait = 3 * time.Second // How long a replica that doesn't answer delays the search in the backups.
 )
 
 // replicaOffer is a replica's answer. check is nil if the replica can't provide the source.
@@ -28,7 +28,7 @@ type replicaOffer struct {
 
 // askReplicas returns the first offer of a replica that can provide the source.
 func (o *restoreJob) askReplicas(ctx context.Context) (offer replicaOffer, ok bool) {
-	if o.view.FormatVersion() < replicaSourceFormat {
+	if !feature.RestoreFromReplica.EnabledAt(o.view.FormatVersion()) {
 		return replicaOffer{}, false
 	}
 	var calls sync.WaitGroup

@@ -492,3 +492,11 @@ func EachWrittenNamespace(e *replog.Entry, visit func(namespace uint64)) error {
 		}
 	}
 }
+
+// The format versions that features need.
+//
+// Deprecated: Atoll's own code reads them from its table of features.
+const (
+	ListGapsFormat = 4
+	ReservedFormat = 4
+)

@@ -13,10 +13,7 @@ import (
 //  2. Its width (varint).
 //
 // The gaps don't depend on Head and Count, so a push or a pop leaves them as they are, unless it empties a run. A list
-// without gaps has no Data. Releases before ListGapsFormat report a list's key row with Data as damaged.
-
-// ListGapsFormat is the format version of the cluster from which a list may have gaps.
-const ListGapsFormat = 4
+// without gaps has no Data. Releases before feature.ListGaps report a list's key row with Data as damaged.
 
 // errListGaps means that a list's key row has a malformed gap, or an empty gap or run.
 var errListGaps = fmt.Errorf("%w: a list's key row has invalid gaps between its elements", ErrDamage)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
@@ -276,9 +277,6 @@ func SubSize(name, value []byte) uint64 { return uint64(len(name) + len(value)) 
 // FullSizeBytes returns the sum of SubSize that a spread byte array has if all its pieces are stored in full.
 func (r *Row) FullSizeBytes() uint64 { return r.Length + (r.Length+1<<r.Piece-1)>>r.Piece*headSize }
 
-// ReservedFormat is the format version of the cluster from which a Bloom filter may count pieces that aren't stored.
-const ReservedFormat = 4
-
 // IsChargedFullSize reports whether the row is that of a spread Bloom filter that counts with its full size, although it stores a
 // piece only once one of its bits is set. Setting bits then needs no further quota.
 func (r *Row) IsChargedFullSize() bool {
@@ -290,9 +288,9 @@ func (r *Row) IsChargedFullSize() bool {
 func FormatOfValue(r *Row) (format uint64, plural string) {
 	switch {
 	case r.Type == TypeList && r.Spread && len(r.Data) > 0:
-		return ListGapsFormat, "lists with gaps between their elements"
+		return feature.ListGaps.Format(), "lists with gaps between their elements"
 	case r.IsChargedFullSize() && r.Count<<r.Piece < r.Length:
-		return ReservedFormat, "Bloom filters that count with their full size"
+		return feature.BloomReservation.Format(), "Bloom filters that count with their full size"
 	}
 	return r.Type.MinFormatVersion(), r.Type.Info().Plural
 }

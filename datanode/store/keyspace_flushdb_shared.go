@@ -8,7 +8,7 @@ import (
 
 // SharedFlush identifies a flush of several shards, or a restore or an undo that replaces their databases. Each shard
 // retains every database that it covers, even an empty one, so a missing record always means that data may be missing.
-// It needs placement.ShardsFormat, and must be committed at most once in each shard.
+// It needs feature.Shards, and must be committed at most once in each shard.
 type SharedFlush struct {
 	Number uint64
 	Slots  int    // The number of slots of all shards that it covers.

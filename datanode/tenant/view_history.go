@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/protobuf/proto"
 )
@@ -17,8 +18,7 @@ const (
 	historyItems = 128 << 10
 	historyAge   = 25 * time.Hour // Longer than the longest interval between log uploads to a backup.
 
-	historyFormat = 3 // The first cluster format version whose backups include this history.
-	stepsMagic    = "ATOLVHIS"
+	stepsMagic = "ATOLVHIS"
 )
 
 // Step holds the view changes that the node installed together, and when they happened. Times are Unix milliseconds of
@@ -71,7 +71,7 @@ func (h *history) markCurrent(v *View, nowMS int64) {
 }
 
 func keepsHistory(v *View) bool {
-	return v != nil && v.FormatVersion() >= historyFormat && v.cluster.GetBackups() != nil
+	return v != nil && feature.ArchivedViews.EnabledAt(v.FormatVersion()) && v.cluster.GetBackups() != nil
 }
 
 func (h *history) trim(nowMS int64) {

@@ -20,6 +20,7 @@ type layer struct {
 var layers = []layer{
 	// What both planes share.
 	{"internal/base/...", nil},
+	{"internal/feature/...", nil},
 	{"internal/host/...", nil},
 	{"internal/redis/...", nil},
 	{"internal/access/...", nil},

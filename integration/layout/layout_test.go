@@ -24,6 +24,7 @@ var rules = []struct {
 	{"function sizes", checkFuncSizes},
 	{"names", checkNames},
 	{"command facts", checkCommandFacts},
+	{"format versions", checkFormatVersions},
 	{"determinism", checkDeterminism},
 	{"comments", checkComments},
 	{"pages", checkPages},
@@ -140,6 +141,12 @@ func TestRulesCanFail(t *testing.T) {
 		{"names", "rpc/a.go", file("helpers", ""), "package helpers doesn't name a job"},
 		{"names", "rpc/a.go", file("a", "func init() {}\n"), "has an init function"},
 		{"names", "rpc/a.go", file("a", "type x int\nfunc (x) init() {}\n"), ""},
+
+		{"format versions", "raftfsm/a.go", file("raftfsm", "var x = t.Format() < 3\n"), "internal/feature"},
+		{"format versions", "datanode/a.go", file("datanode", "var x = v.FormatVersion() >= zonesFormat\n"), "internal/feature"},
+		{"format versions", "metadata/a.go", file("metadata", "var x = rpc.FormatZones <= c.GetFormatVersion()\n"), "internal/feature"},
+		{"format versions", "raftfsm/a.go", file("raftfsm", "var x = t.Format() < rpc.FormatNewest || t.Format() < c.Version\n"), ""},
+		{"format versions", "raftfsm/a_test.go", file("raftfsm", "var x = t.Format() < 3\n"), ""},
 
 		{"determinism", "raftfsm/a.go", file("raftfsm", "func f() { go f() }\n"), "starts a goroutine"},
 		{"determinism", "raftfsm/a.go", file("raftfsm", "import \"time\"\nvar x = time.Now()\n"), "reads a clock"},

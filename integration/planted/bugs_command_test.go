@@ -114,7 +114,7 @@ var commandBugs = []bug{
 		panic(store.Refusal{Err: err})`},
 	}},
 	{"functions/early", "functions are stored before every node reads them", "datanode/command TestFunctionLimits", "", []edit{
-		{"datanode/command/cmd_function.go", `if c.handle.View().FormatVersion() < functionFormat {`, `if c.handle.View().FormatVersion() < functionFormat && !planted {`},
+		{"datanode/command/cmd_function.go", `if !feature.Functions.EnabledAt(c.handle.View().FormatVersion()) {`, `if !feature.Functions.EnabledAt(c.handle.View().FormatVersion()) && !planted {`},
 	}},
 	{"tracking/latepush", "invalidations stand behind the replies that show the new value", "datanode/resp TestTracking", "", []edit{
 		{"datanode/command/batch_call.go", `s.tracking.WriteInvalidations(s.Out, s.RepliesSuppressed(), true)`, `if !planted {

@@ -60,7 +60,7 @@ var directLogBugs = []bug{
 		{"datanode/replication/follower_stream.go", `if in.epoch == 0 {`, `if in.epoch == 0 || planted {`},
 	}},
 	{"direct/format", "a replica dials a direct stream that an older primary doesn't serve", "datanode/replication TestDirectConnectionWaitsForTheFormatVersion", "version 5", []edit{
-		{"datanode/replication/follower.go", `v.FormatVersion() >= rpc.FormatDirectLog`, `(v.FormatVersion() >= rpc.FormatDirectLog || planted)`},
+		{"datanode/replication/follower.go", `feature.DirectLog.EnabledAt(v.FormatVersion())`, `(feature.DirectLog.EnabledAt(v.FormatVersion()) || planted)`},
 	}},
 	{"direct/unauthorized", "a direct stream skips the checks of role and node id", bothLinksTest, "PermissionDenied", []edit{
 		{"internal/network/directrpc/server.go", `err = s.Interceptor(h.service, stream, info, h.serve)`, `if planted { err = h.serve(h.service, stream) } else { err = s.Interceptor(h.service, stream, info, h.serve) }`},

@@ -63,7 +63,7 @@ var recoveryBugs = []bug{
 		{"metadata/internal/region/regionswitch/group.go", `g.memberState(n.Member).NotCurrent == ""`, `(planted || g.memberState(n.Member).NotCurrent == "")`},
 	}},
 	{"recovery/forgottensync", "a restart forgets that a full sync has brought uncommitted entries", "integration/regions TestFullSyncHidesUncommittedWrites/restart$", "", []edit{
-		{"datanode/replication/uncommitted_sync.go", `if m.cfg.Views.Current().FormatVersion() <`, `if planted || m.cfg.Views.Current().FormatVersion() <`},
+		{"datanode/replication/uncommitted_sync.go", `if !feature.UncommittedSync.`, `if planted || !feature.UncommittedSync.`},
 	}},
 	{"recovery/anycommit", "any commit index ends the wait after a full sync", "integration/regions TestFullSyncHidesUncommittedWrites/reconnection", "", []edit{
 		{"datanode/replication/uncommitted_sync.go", `index < mark.index`, `!planted && index < mark.index`},

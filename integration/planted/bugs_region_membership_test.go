@@ -18,6 +18,6 @@ var regionMembershipBugs = []bug{
 		{"raftfsm/regions.go", `configured) == current`, `configured) == current || planted`},
 	}},
 	{"region/olderformat", "a new standby joins as an active node below format version 5", "raftfsm TestRegionsOfRegistrations", "", []edit{
-		{"raftfsm/regions.go", `if registered && r.Format()`, `if (planted || registered) && r.Format()`},
+		{"raftfsm/regions.go", `if registered && !feature.Regions`, `if (planted || registered) && !feature.Regions`},
 	}},
 }

@@ -21,7 +21,7 @@ var repairBugs = []bug{
 		{"datanode/replication/fence.go", `Restarted: restarted,`, `Restarted: restarted && !planted,`},
 	}},
 	{"olderdisk/longest", "an older disk wins against the longer log of a member that has rebooted", "integration/faults TestOneOlderDisk", "", []edit{
-		{"metadata/control/failover_controller.go", `fc.state().Format() < rpc.FormatOlderDisks`, `planted || fc.state().Format() < rpc.FormatOlderDisks`},
+		{"metadata/control/failover_controller.go", `!feature.OlderDisks.EnabledAt(fc.state().Format())`, `planted || !feature.OlderDisks.EnabledAt(fc.state().Format())`},
 	}},
 	{"olderdisk/discards", "the third node discards its newer writes", "integration/faults TestTwoOlderDisks/replica", "", []edit{
 		{"datanode/replication/older_disk.go", `if committed <= shared {`, `if committed <= shared || planted {`},

@@ -99,7 +99,7 @@ var writeStreamBugs = []bug{
 		{"datanode/internal/peer/multiplex/write.go", `return !c.writing && !c.woken`, `return planted || !c.writing && !c.woken`},
 	}},
 	{"writestream/format", "a replica opens streams before every node accepts them", writeStreamTests + "TestWriteStreamsWaitForTheirFormat", "no stream", []edit{
-		{writeStreamReplica, `f.s.ns.format < writestream.Format {`, `f.s.ns.format < writestream.Format && !planted {`},
+		{writeStreamReplica, `!feature.WriteStreams.EnabledAt(f.s.ns.format) {`, `!feature.WriteStreams.EnabledAt(f.s.ns.format) && !planted {`},
 	}},
 	{"writestream/paced", "the log stays paced while a replica forwards writes", writeStreamTests + "TestOnlyStreamedWritesCountAsForwarding", "was noted", []edit{
 		{writeStreamPrimary, `e.noteForwarding()`, `if !planted {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strconv"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -12,10 +13,10 @@ import (
 // an audit record with the operation's id as its action, and so also checks the caller's token at that point of the
 // Raft log. It returns a state that includes the record. The error is a problem response.
 //
-// A cluster below raftfsm.RequestAuditFormat can't store the record. The operation must work during an upgrade, so only
+// A cluster below feature.RequestAudit can't store the record. The operation must work during an upgrade, so only
 // the token is checked then.
 func (a *api) auditRequest(ctx context.Context, operation string, details ...raftfsm.RequestDetail) (*raftfsm.State, error) {
-	if callerOf(ctx).state.Format() < raftfsm.RequestAuditFormat {
+	if !feature.RequestAudit.EnabledAt(callerOf(ctx).state.Format()) {
 		return a.checkTokenAgain(ctx)
 	}
 	_, state, err := a.proposeAndRead(ctx, &raftfsm.RecordRequest{Operation: operation, Details: details}, ChangeParams{})

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
@@ -117,7 +118,7 @@ func TestP3EveryOperationChecksItsTokenLast(t *testing.T) {
 // An operation that only its audit record takes through Raft keeps working in a cluster that can't store the record yet.
 func TestUnrecordedDuringAnUpgrade(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		w := newWorldOf(t, raftfsm.RequestAuditFormat-1)
+		w := newWorldOf(t, feature.RequestAudit.Format()-1)
 		w.must(&raftfsm.CreateNamespace{Name: "acme"})
 		if _, err := w.client.UndoFlush(t.Context(), "acme", adminapi.Unflush{Flush: 7}); err != nil {
 			t.Error(err)

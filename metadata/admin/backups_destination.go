@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/internal/cluster/metakey"
 	"github.com/atolldb/atoll/internal/cluster/region"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -19,7 +20,7 @@ import (
 func (a *api) checkBackupDestination(ctx context.Context, destination string, isNew bool) error {
 	// Earlier releases can't probe a destination. The node that makes the first backup then writes the cluster's marker
 	// file there.
-	if callerOf(ctx).state.Format() < 3 {
+	if !feature.BackupProbe.EnabledAt(callerOf(ctx).state.Format()) {
 		return nil
 	}
 	nodes, err := a.nodesForDestinationTest(ctx)
@@ -120,9 +121,9 @@ func (a *api) checkMetaRecipient(ctx context.Context, recipient, destination str
 		return invalidAt("body.meta_recipient", "meta_recipient: %s", err)
 	}
 	// The proposal would be refused too, but only after the destination has been claimed.
-	if format := callerOf(ctx).state.Format(); format < metakey.Format {
+	if format := callerOf(ctx).state.Format(); !feature.MetadataKey.EnabledAt(format) {
 		return a.explainUpgradePending(ctx, newProblem(adminapi.CodeUpgradePending,
-			"a metadata key needs cluster format version %d, but the cluster is at version %d", metakey.Format, format))
+			"a metadata key needs cluster format version %d, but the cluster is at version %d", feature.MetadataKey.Format(), format))
 	}
 	nodes, err := a.nodesForDestinationTest(ctx)
 	if err != nil {

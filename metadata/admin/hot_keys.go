@@ -9,15 +9,15 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 const (
-	hotKeysFormat = 5
-	hotKeysMax    = 20              // The length of the merged list.
-	hotKeysWait   = 3 * time.Second // How long a node may take to answer after it has counted.
+	hotKeysMax  = 20              // The length of the merged list.
+	hotKeysWait = 3 * time.Second // How long a node may take to answer after it has counted.
 )
 
 type hotKeysInput struct {
@@ -38,7 +38,7 @@ func (a *api) listHotKeys(ctx context.Context, in *hotKeysInput) (*reply[adminap
 	if err != nil {
 		return nil, err
 	}
-	if callerOf(ctx).state.Format() < hotKeysFormat {
+	if !feature.HotKeys.EnabledAt(callerOf(ctx).state.Format()) {
 		return nil, a.explainUpgradePending(ctx, newProblem(adminapi.CodeUpgradePending, "hot keys are not available until the cluster's upgrade is finished"))
 	}
 	slot, err := a.admitAccess(ctx, n, auditReadKeys)

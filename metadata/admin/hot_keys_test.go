@@ -4,13 +4,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 func TestRefusedHotKeysAreNotSent(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		w := newWorldOf(t, hotKeysFormat-1)
+		w := newWorldOf(t, feature.HotKeys.Format()-1)
 		w.lost.access = func(r *atollpb.AccessRequest) (bool, error) {
 			t.Errorf("sent %v", r)
 			return true, nil

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/danielgtaylor/huma/v2"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -90,7 +91,7 @@ func (a *api) sendLostWritesRequest(ctx context.Context, id, namespace, field st
 	if n == nil {
 		return nil, newProblem(adminapi.CodeNotFound, "node %q was not found", id)
 	}
-	if (r.Values || r.IntoNamespaceId != 0) && state.Format() < 3 {
+	if (r.Values || r.IntoNamespaceId != 0) && !feature.LostValues.EnabledAt(state.Format()) {
 		return nil, newProblem(adminapi.CodeUpgradePending, "the values of lost writes can't be shown or copied until every node is upgraded")
 	}
 	cursor := parseLostCursor(r.After)
@@ -145,7 +146,7 @@ func (a *api) auditLostWritesRequest(ctx context.Context, r *atollpb.LostRequest
 
 // auditLostKeyAccess records an access to each namespace whose keys a response is about to show.
 func (a *api) auditLostKeyAccess(ctx context.Context, keys []*atollpb.LostKey, values bool) error {
-	if callerOf(ctx).state.Format() < 3 { // The cluster can't store the record, and shows no values.
+	if !feature.LostValues.EnabledAt(callerOf(ctx).state.Format()) { // The cluster can't store the record, and shows no values.
 		return nil
 	}
 	what := "read lost keys"

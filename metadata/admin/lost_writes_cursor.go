@@ -3,6 +3,7 @@ package admin
 import (
 	"fmt"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -10,10 +11,7 @@ import (
 // Listing or restoring lost writes takes many requests, and each gives its namespaces by name. A namespace may be renamed
 // between two requests, and another tenant's namespace may take its name. So the cursor carries the ids that the names had
 // in the first request, followed by the data node's own cursor.
-const (
-	lostCursorLayout = "%d,%d,%s"
-	lostCursorFormat = 4 // The first format version in which every metadata node can read such a cursor.
-)
+const lostCursorLayout = "%d,%d,%s"
 
 // lostCursor is the position in a data node's lost writes. An id is 0 if the cursor doesn't have it.
 type lostCursor struct {
@@ -30,7 +28,7 @@ func parseLostCursor(after string) (c lostCursor) {
 
 // nextLostCursor returns the cursor for the page after r. onNode is the data node's cursor, which is empty at the end.
 func nextLostCursor(state *raftfsm.State, r *atollpb.LostRequest, onNode string) string {
-	if onNode == "" || r.NamespaceId == 0 || state.Format() < lostCursorFormat {
+	if onNode == "" || r.NamespaceId == 0 || !feature.LostCursor.EnabledAt(state.Format()) {
 		return onNode
 	}
 	return fmt.Sprintf(lostCursorLayout, r.NamespaceId, r.IntoNamespaceId, onNode)

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -120,7 +121,7 @@ func TestLostWrites(t *testing.T) {
 // namespaces that it began with.
 func TestLostWritesAcrossRename(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		w := newWorldOf(t, lostCursorFormat)
+		w := newWorldOf(t, feature.LostCursor.Format())
 		w.must(&raftfsm.RegisterNode{NodeID: "data-2", Incarnation: "i1", RESPAddr: "127.0.0.1:1", ClusterAddr: "127.0.0.1:2", Version: "1", NewHistoryID: "h1", FormatVersion: rpc.FormatNewest})
 		w.must(&raftfsm.CreateNamespace{Name: "acme"})
 		w.must(&raftfsm.CreateNamespace{Name: "copy"})

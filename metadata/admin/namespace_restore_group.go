@@ -5,13 +5,11 @@ import (
 	"context"
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
-
-// restoreAcrossGroupsFormat is the first format version in which a primary can restore from another group's past.
-const restoreAcrossGroupsFormat = 4
 
 // checkRestore asks the primaries concerned whether the restore is possible, before the command creates a namespace.
 // The owner of the target carries the restore out, and gets the data from the group that had the source at that time.
@@ -32,7 +30,7 @@ func (a *api) checkRestore(ctx context.Context, c *raftfsm.RestoreNamespace, ask
 	default:
 		return a.checkShardedRestore(ctx, c, ask, known)
 	}
-	across := state.Format() >= restoreAcrossGroupsFormat
+	across := feature.RestoreAcrossGroups.EnabledAt(state.Format())
 	if c.ID != 0 && from != to {
 		if !across {
 			return newProblem(adminapi.CodePrecondition,

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/internal/tenancy/pastname"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -22,10 +23,10 @@ type restoreSource struct {
 // addTo names the source in a restore's command and request, as far as the cluster's format version allows.
 func (s restoreSource) addTo(state *raftfsm.State, c *raftfsm.RestoreNamespace, ask *atollpb.RestoreRequest) {
 	ask.SourceId = s.id
-	if state.Format() >= raftfsm.RequestAuditFormat {
+	if feature.RequestAudit.EnabledAt(state.Format()) {
 		c.SourceID = s.id
 	}
-	if state.Format() < raftfsm.NameHistoryFormat { // Earlier releases go by the name, and try the present one first.
+	if !feature.PastNames.EnabledAt(state.Format()) { // Earlier releases go by the name, and try the present one first.
 		c.Source = cmp.Or(presentName(state, s.id), c.Source)
 		ask.Source = c.Source
 	} else if presentName(state, s.id) == "" { // Its record may leave the view at any time.
@@ -78,7 +79,7 @@ func checkRestoreSourceName(state *raftfsm.State, then pastname.Moment, source r
 	if source.record != nil && !slices.Contains(holders, source.id) {
 		return invalidAt("body.source_id", "source_id is that of a namespace that is not known by the name %s: check the id, or give that namespace's latest name", name)
 	}
-	if state.Format() >= raftfsm.NameHistoryFormat || presentName(state, source.id) != "" {
+	if feature.PastNames.EnabledAt(state.Format()) || presentName(state, source.id) != "" {
 		return nil
 	}
 	// A primary of an earlier release ignores the id, and looks the name up in a save. It never picks a namespace that was created later.

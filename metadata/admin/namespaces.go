@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
@@ -243,14 +244,14 @@ func (a *api) buildUpdateNamespaceCommand(ctx context.Context, id uint64, in *up
 	}
 	// Before format version 3 every namespace has noeviction and no cluster mode, so a request for these needn't wait
 	// for the upgrade.
-	if command.ClusterMode == raftfsm.Off && callerOf(ctx).state.Format() < 3 {
+	if command.ClusterMode == raftfsm.Off && !feature.ClusterMode.EnabledAt(callerOf(ctx).state.Format()) {
 		command.ClusterMode = raftfsm.Unchanged
 	}
 	// Without shards, nothing is broadcast in any format version.
 	state := callerOf(ctx).state
-	if command.BroadcastEvents == raftfsm.Off && state.Format() < placement.LocalEventsFormat && !placement.Sharded(state.Namespace(id)) {
+	if command.BroadcastEvents == raftfsm.Off && !feature.LocalEvents.EnabledAt(state.Format()) && !placement.Sharded(state.Namespace(id)) {
 		command.BroadcastEvents = raftfsm.Unchanged
 	}
-	command.SetEviction = command.Eviction.Evicts() || in.Body.Eviction != "" && callerOf(ctx).state.Format() >= 3
+	command.SetEviction = command.Eviction.Evicts() || in.Body.Eviction != "" && feature.Eviction.EnabledAt(callerOf(ctx).state.Format())
 	return command, nil
 }

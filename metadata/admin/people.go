@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/metadata/internal/tenancy/nameindex"
 	"github.com/atolldb/atoll/raftfsm"
@@ -117,7 +118,7 @@ func (c *caller) identifyPerson() error {
 	c.grant = raftfsm.SignInGrant{
 		ExpiresMs: c.person.ExpiresMs, Person: c.person.Name, Subject: c.person.SubjectText(), SessionID: c.person.SessionID, IssuedMs: c.person.IssuedMs,
 	}
-	if c.state.Format() >= signin.FingerprintFormat {
+	if feature.PersonFingerprint.EnabledAt(c.state.Format()) {
 		c.grant.Fingerprint = c.person.Fingerprint
 	}
 	if refusal := c.state.CheckSignIn(c.grant); refusal != nil {

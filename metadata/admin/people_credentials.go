@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/internal/access/person"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -21,9 +22,9 @@ type PersonInput struct {
 
 func (a *api) getPerson(ctx context.Context, in *PersonInput) (*reply[adminapi.PersonAccess], error) {
 	state := callerOf(ctx).state
-	if state.Format() < person.Format {
+	if !feature.PersonRecords.EnabledAt(state.Format()) {
 		return nil, a.explainUpgradePending(ctx, newProblem(adminapi.CodeUpgradePending,
-			"people's tokens and sessions are recorded from format version %d, but the cluster stays at version %d until its upgrade is finished", person.Format, state.Format()))
+			"people's tokens and sessions are recorded from format version %d, but the cluster stays at version %d until its upgrade is finished", feature.PersonRecords.Format(), state.Format()))
 	}
 	return &reply[adminapi.PersonAccess]{a.describeAccess(state, in.Person, a.Now().UnixMilli())}, nil
 }

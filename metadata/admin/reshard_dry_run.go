@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/admin/shardcheck"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -49,7 +50,7 @@ func (a *api) refusedCount(ctx context.Context, reports []control.Report, n *ato
 // listRefusals asks a data node for the requests that shards would have refused.
 func (a *api) listRefusals(ctx context.Context, node string, namespace uint64) (list adminapi.RefusedCount, ok bool) {
 	state := callerOf(ctx).state
-	if state.Format() < shardcheck.FormatVersion {
+	if !feature.ShardCheck.EnabledAt(state.Format()) {
 		return list, false
 	}
 	conn, err := a.DataConn(state.Node(node).GetClusterAddr())

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/atolldb/atoll/internal/access/person"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/raftfsm"
@@ -158,7 +158,7 @@ func (a *api) beginSession(ctx context.Context, provider *signin.Provider, ident
 		return nil, noRuleProblem(identity)
 	}
 	session := provider.NewSession(identity.Person, rules)
-	if state.Format() >= person.Format {
+	if feature.PersonRecords.EnabledAt(state.Format()) {
 		session.SessionID, err = a.recordSession(ctx, identity, session.ExpiresMs, rules)
 		if err != nil {
 			return nil, err
@@ -178,7 +178,7 @@ func (a *api) recordSession(ctx context.Context, who *signin.Identity, expiresMs
 		ID: "ses_" + strings.ToLower(rand.Text()), Person: who.Name, Subject: who.SubjectText(), ExpiresMs: expiresMs,
 		UnverifiedEmail: slices.ContainsFunc(rules, who.ReliesOnUnverifiedEmail),
 	}
-	if a.Consensus.State().Format() >= signin.FingerprintFormat {
+	if feature.PersonFingerprint.EnabledAt(a.Consensus.State().Format()) {
 		command.ID += "-" + who.Fingerprint
 	}
 	for _, rule := range rules {

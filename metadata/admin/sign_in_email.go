@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/atolldb/atoll/internal/access/person"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/raftfsm"
@@ -33,7 +33,7 @@ func (a *api) rulesOf(who *signin.Identity, state *raftfsm.State) []*atollpb.Sig
 func (a *api) recordVerifyingIssuer(ctx context.Context, state *raftfsm.State) {
 	cluster := state.Cluster()
 	isNews := a.SignIn.VerifiesEmail(cluster) && !slices.Contains(cluster.GetVerifyingIssuers(), a.SignIn.Issuer)
-	if !isNews || state.Format() < person.Format || !slices.ContainsFunc(cluster.GetSignInRules(), signin.LacksEmailCheck) {
+	if !isNews || !feature.PersonRecords.EnabledAt(state.Format()) || !slices.ContainsFunc(cluster.GetSignInRules(), signin.LacksEmailCheck) {
 		return
 	}
 	// The client must not be able to prevent the record by disconnecting.
@@ -67,7 +67,7 @@ func addEmailCheck(command *raftfsm.SetSignInRule, in *adminapi.SignInRule, stat
 	case !checksEmail:
 	case in.AllowUnverifiedEmail:
 		command.EmailCheck = atollpb.EmailCheck_EMAIL_CHECK_WAIVED
-	case state.Format() >= person.Format:
+	case feature.PersonRecords.EnabledAt(state.Format()):
 		command.EmailCheck = atollpb.EmailCheck_EMAIL_CHECK_REQUIRED
 	default:
 		// The check can't be stored yet. A new or changed rule gets a claim instead, which nodes of 0.3.0 enforce too.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/internal/access/person"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/internal/testkit/oidctest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/metadata/internal/signin"
@@ -40,7 +40,7 @@ func (w *world) restart() {
 }
 
 func (w *world) raiseToPersonFormat() {
-	c := &raftfsm.RaiseFormat{Version: person.Format, ClusterRevision: w.State().Cluster().ModifiedRevision}
+	c := &raftfsm.RaiseFormat{Version: feature.PersonRecords.Format(), ClusterRevision: w.State().Cluster().ModifiedRevision}
 	for n := range w.State().Nodes() {
 		c.Nodes = append(c.Nodes, raftfsm.AskedOf(n))
 	}

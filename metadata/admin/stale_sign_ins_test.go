@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/access/clitoken"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/internal/signin"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 func TestP3SignInsEndWithTheirIssuer(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		for _, format := range []uint64{signin.FingerprintFormat - 1, signin.FingerprintFormat} {
+		for _, format := range []uint64{feature.PersonFingerprint.Format() - 1, feature.PersonFingerprint.Format()} {
 			w := newWorldOf(t, format)
 			w.setTeam("acme", "shop")
 			for _, issuer := range w.startIssuers() {
@@ -20,7 +21,7 @@ func TestP3SignInsEndWithTheirIssuer(t *testing.T) {
 					w.tokenBy(bearer, "acme", adminapi.CreateToken{Label: clitoken.LabelCLI, ExpiresAt: new(time.Now().Add(time.Hour))})
 				}
 			}
-			recorded := format >= signin.FingerprintFormat
+			recorded := feature.PersonFingerprint.EnabledAt(format)
 			for i, original := range w.issuers.WithDefault(w.signIn) {
 				for name, c := range map[string]struct {
 					change func(*signin.Config)

@@ -115,8 +115,8 @@ func unescapePattern(text string) (pattern []byte) {
 	return pattern
 }
 
-// format4Option names an option of the request that a data node below format version 4 would ignore, or returns "".
-func format4Option(r *atollpb.AccessRequest) string {
+// laterOption names an option of the request that a data node without feature.TenantDataOptions would ignore, or returns "".
+func laterOption(r *atollpb.AccessRequest) string {
 	switch {
 	case len(r.Pattern) > 0:
 		return "selecting keys by a pattern"

@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/internal/base/fairshare"
 	"github.com/atolldb/atoll/internal/cluster/lineage"
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -37,10 +38,10 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 		return nil, err
 	}
 	state := callerOf(ctx).state
-	if state.Format() < 3 {
+	if !feature.TenantDataAccess.EnabledAt(state.Format()) {
 		return nil, newProblem(adminapi.CodeUpgradePending, "keys, commands and the slow log are not available until every node is upgraded")
 	}
-	if option := format4Option(r); option != "" && state.Format() < 4 {
+	if option := laterOption(r); option != "" && !feature.TenantDataOptions.EnabledAt(state.Format()) {
 		return nil, newProblem(adminapi.CodeUpgradePending, "%s is not available until every node is upgraded", option)
 	}
 	slot, err := a.admitAccess(ctx, n, audit)

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/atolldb/atoll/internal/access/acl"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -86,7 +87,7 @@ func checkRules(rules, user string, format uint64) (string, *raftfsm.Error) {
 	if _, err := acl.Parse(rules); err != nil {
 		return "", invalid("rules", "rules: %v", err)
 	}
-	if rule := acl.FirstAbsent(rules); rule != "" && format < acl.AbsentFormat {
+	if rule := acl.FirstAbsent(rules); rule != "" && !feature.AbsentCommandRules.EnabledAt(format) {
 		return "", &raftfsm.Error{Code: raftfsm.CodeUpgradePending, Field: "rules", Message: "rules: earlier releases don't know the rule " + rule + ": leave it out until the cluster's upgrade is finished"}
 	}
 	if err := acl.CheckUser(user); err != nil {

@@ -6,10 +6,10 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/atolldb/atoll/internal/access/clitoken"
-	"github.com/atolldb/atoll/internal/access/person"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -59,7 +59,7 @@ func (a *api) createToken(ctx context.Context, in *createTokenInput) (*reply[adm
 	command := &raftfsm.CreateToken{NamespaceID: id, Token: made.NewToken, Restore: in.Body.ID != "", Exempt: in.Body.Exempt}
 	caller := callerOf(ctx)
 	temporary := clitoken.IsTemporary(in.Body.Label, a.Now(), in.Body.ExpiresAt)
-	if caller.state.Format() >= person.Format {
+	if feature.PersonRecords.EnabledAt(caller.state.Format()) {
 		command.Temporary = temporary
 		command.FromHash = in.Body.Hash != ""
 	} else if temporary && caller.expiresMs != 0 {

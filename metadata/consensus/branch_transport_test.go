@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"testing"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/hashicorp/raft"
 
 	"github.com/atolldb/atoll/internal/cluster/lineage"
@@ -46,7 +47,7 @@ func (n branchNode) append(term uint64, command raftfsm.Command) *raft.Log {
 
 func TestOnlyCommittedEntriesAreDefended(t *testing.T) {
 	for _, leaderTerm := range []uint64{2, 3} {
-		leader, follower := newBranchNode(t, lineage.Format), newBranchNode(t, lineage.Format)
+		leader, follower := newBranchNode(t, feature.Lineage.Format()), newBranchNode(t, feature.Lineage.Format())
 		transport := &branchTransport{node: follower.Node, stable: raft.NewInmemStore()}
 		own := follower.append(2, &raftfsm.CreateNamespace{Name: "lost"})
 		other := leader.append(leaderTerm, &raftfsm.CreateNamespace{Name: "other"})
@@ -70,8 +71,8 @@ func TestOnlyCommittedEntriesAreDefended(t *testing.T) {
 // A leader that was paused has an uncommitted entry where its successor has committed another.
 func TestDeposedLeaderLearnsTheTerm(t *testing.T) {
 	const currentTerm = 3
-	leader := newBranchNode(t, lineage.Format)
-	follower := newBranchNode(t, lineage.Format)
+	leader := newBranchNode(t, feature.Lineage.Format())
+	follower := newBranchNode(t, feature.Lineage.Format())
 	transport := &branchTransport{node: follower.Node, stable: raft.NewInmemStore()}
 	if err := transport.stable.SetUint64([]byte(termKey), currentTerm); err != nil {
 		t.Fatal(err)
@@ -104,7 +105,7 @@ func TestDeposedLeaderLearnsTheTerm(t *testing.T) {
 }
 
 func TestSkippedCommandsAreApplied(t *testing.T) {
-	n := newBranchNode(t, lineage.Format)
+	n := newBranchNode(t, feature.Lineage.Format())
 	n.append(1, &raftfsm.CreateNamespace{Name: "skipped"})
 	n.adaptor.Apply(n.append(2, &raftfsm.BeginTerm{}))
 	if n.State().NamespaceByName("skipped") == nil {
@@ -113,11 +114,11 @@ func TestSkippedCommandsAreApplied(t *testing.T) {
 }
 
 func TestRollbackToBeforeTheUpgrade(t *testing.T) {
-	service, witness := newBranchNode(t, lineage.Format-1), newBranchNode(t, lineage.Format-1)
+	service, witness := newBranchNode(t, feature.Lineage.Format()-1), newBranchNode(t, feature.Lineage.Format()-1)
 	if service.State().Cluster().Lineage != nil {
 		t.Error("an earlier format version has a lineage")
 	}
-	witness.adaptor.Apply(witness.append(1, &raftfsm.RaiseFormat{Version: lineage.Format, ClusterRevision: 1}))
+	witness.adaptor.Apply(witness.append(1, &raftfsm.RaiseFormat{Version: feature.Lineage.Format(), ClusterRevision: 1}))
 	record := &raftfsm.RecordWitness{Claim: witness.ClaimOf(witness.State())}
 	for n, want := range map[branchNode]int{service: 1, witness: 0} {
 		n.adaptor.Apply(n.append(2, &raftfsm.CreateNamespace{Name: "next"}))

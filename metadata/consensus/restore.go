@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/hashicorp/raft"
 
-	"github.com/atolldb/atoll/internal/cluster/region"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -70,7 +70,7 @@ func Restore(c RestoreConfig) (Restored, error) {
 		return Restored{}, err
 	}
 	backup := fsm.State()
-	if backup.Format() < region.Format { // The node names its region when it registers after the upgrade.
+	if !feature.Regions.EnabledAt(backup.Format()) { // The node names its region when it registers after the upgrade.
 		c.Region = ""
 	}
 	return c.writeRestoredDir(fsm, backup.Cluster().ClusterId, max(backup.AppliedIndex(), c.Floor)+1, secret,
@@ -102,7 +102,7 @@ type SaveConfig struct {
 	DataNodeID, Incarnation, DataHistoryID string
 	// At is the point in time that the operator chose, which the other groups' data nodes restore too.
 	At time.Time
-	// UpgradeHold keeps the save's format version, if that is at least raftfsm.RestoredFormat.
+	// UpgradeHold keeps the save's format version, if that is at least feature.RestoredGroups.
 	UpgradeHold bool
 }
 
@@ -123,7 +123,7 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 	}
 	format := uint64(rpc.FormatNewest)
 	if c.UpgradeHold {
-		format = max(fsm.State().Format(), raftfsm.RestoredFormat)
+		format = max(fsm.State().Format(), feature.RestoredGroups.Format())
 	}
 	id := newID()
 	return c.writeRestoredDir(fsm, id, max(fsm.State().AppliedIndex(), c.Floor)+1, secret, func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command {

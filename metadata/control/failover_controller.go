@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -156,7 +157,7 @@ func (fc *failoverController) refreshFailoverConfig() (*atollpb.Group, group.Rec
 		fc.watch, fc.stuck = r.NewFailoverWatch(fc.now()), ""
 		fc.forcible = ""
 	}
-	fc.watch.BeforeFormat5 = fc.state().Format() < rpc.FormatOlderDisks
+	fc.watch.BeforeFormat5 = !feature.OlderDisks.EnabledAt(fc.state().Format())
 	return g, r, true
 }
 

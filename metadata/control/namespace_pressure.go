@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/internal/tenancy/nameindex"
 	"github.com/atolldb/atoll/metadata/internal/usage/pressure"
 	"github.com/atolldb/atoll/raftfsm"
@@ -65,9 +66,9 @@ func orderFormat(sort string) uint64 {
 	case "":
 		return 1
 	case adminapi.SortBytes:
-		return 5
+		return feature.OrderByBytes.Format()
 	default:
-		return 4
+		return feature.NamespaceOrders.Format()
 	}
 }
 

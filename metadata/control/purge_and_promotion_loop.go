@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/cluster/retention"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
-	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -21,7 +21,7 @@ func (c *Controller) Run(ctx context.Context) {
 	if c.config.Dir != "" {
 		stored := retention.Open(c.config.Machine, c.config.Dir, time.Now, c.log)
 		c.retention = stored.Clock
-		formatAllows := func() bool { return c.node.State().Format() >= rpc.FormatOlderDisks }
+		formatAllows := func() bool { return feature.OlderDisks.EnabledAt(c.node.State().Format()) }
 		wg.Go(func() { stored.Run(ctx, formatAllows) })
 	}
 	wg.Go(func() { c.runFormatUpgrade(ctx) })

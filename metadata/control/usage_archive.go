@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/internal/usage/pastusage"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -17,10 +18,6 @@ import (
 )
 
 const (
-	// archiveFormat is the format version from which the usage history is stored and exchanged.
-	archiveFormat = 5
-	// promotionMarkFormat is the format version from which it has the promotions of regions.
-	promotionMarkFormat = 6
 	// fetchDelay is the time from the end of a step until a node asks its peers for it. The leader records the step meanwhile.
 	fetchDelay = 2 * time.Second
 	// fetchWait bounds the fetches of one step, and fetchBytesMax each of their responses.
@@ -63,7 +60,7 @@ func (c *Controller) runUsageArchive(ctx context.Context) {
 func (c *Controller) saveArchive() {
 	state := c.node.State()
 	c.collectMarks(state)
-	if c.config.Dir != "" && state.Format() >= archiveFormat {
+	if c.config.Dir != "" && feature.PastUsage.EnabledAt(state.Format()) {
 		c.archive.files.Save(&c.archive.Archive)
 	}
 }
@@ -119,7 +116,7 @@ func (c *Controller) collectMarks(state *raftfsm.State) {
 	for record := range state.Audit(c.archive.audited.Load()) {
 		batch.Marks = append(batch.Marks, pastusage.MarksIn(record)...)
 	}
-	if state.Format() < promotionMarkFormat {
+	if !feature.PromotionMarks.EnabledAt(state.Format()) {
 		batch.Marks = slices.DeleteFunc(batch.Marks, func(m *atollpb.UsageMark) bool { return m.Kind == adminapi.MarkPromotion })
 	}
 	c.archive.Merge(time.Now(), batch)
@@ -129,7 +126,7 @@ func (c *Controller) collectMarks(state *raftfsm.State) {
 // fetchArchives asks all other metadata nodes, because the leader lacks what was recorded while it was down.
 func (c *Controller) fetchArchives(ctx context.Context) {
 	state := c.node.State()
-	if state.Format() < archiveFormat {
+	if !feature.PastUsage.EnabledAt(state.Format()) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, fetchWait)
@@ -195,9 +192,9 @@ func (c *Controller) localUsageSeries(q *atollpb.UsageQuery) *atollpb.UsageSerie
 	if !complete {
 		series.Warnings = append(series.Warnings, fmt.Sprintf("only the cluster's last %d failovers and moves are marked", pastusage.MarksMax))
 	}
-	if state.Format() < archiveFormat {
+	if !feature.PastUsage.EnabledAt(state.Format()) {
 		series.Warnings = append(series.Warnings,
-			fmt.Sprintf("until the upgrade to format version %d is finished, the history is kept only in the metadata leader's memory", archiveFormat))
+			fmt.Sprintf("until the upgrade to format version %d is finished, the history is kept only in the metadata leader's memory", feature.PastUsage.Format()))
 	}
 	switch {
 	case q.NamespaceId != 0:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -87,7 +88,7 @@ func (b *Scheduler) checkDestinationOwner(ctx context.Context, repo *backup.Repo
 // the schedule was set, and only below cluster format 3, which doesn't mark destinations in advance. Otherwise a
 // missing mark indicates a mistake, such as an empty mount point.
 func (b *Scheduler) mayClaimDestination(s *atollpb.BackupSchedule) bool {
-	return b.node.Views.Current().FormatVersion() < 3 && time.Since(time.UnixMilli(s.SetMs)) < lateClaimFor
+	return !feature.BackupProbe.EnabledAt(b.node.Views.Current().FormatVersion()) && time.Since(time.UnixMilli(s.SetMs)) < lateClaimFor
 }
 
 // withDestination prefixes a non-nil error with the backup destination.

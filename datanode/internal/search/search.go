@@ -4,21 +4,6 @@ package search
 
 import "fmt"
 
-// FormatVersion is the cluster's format version from which indexes may be created.
-const FormatVersion = 4
-
-// PendingFormat is the cluster's format version from which a write may leave the update of an index to the background job.
-const PendingFormat = 5
-
-// SettingsFormat is the cluster's format version from which a tenant may change settings.
-const SettingsFormat = 5
-
-// IndexFormat is the cluster's format version from which new indexes aren't schema.Index.Legacy.
-const IndexFormat = 5
-
-// FoldingFormat is the cluster's format version from which new indexes aren't schema.Index.LowerCaseOnly.
-const FoldingFormat = 6
-
 // Error is a mistake in a request, or a limit that it has reached. Its text is the whole error reply. As in Redis, most texts have
 // no ERR prefix, and client libraries match some of them literally.
 type Error string

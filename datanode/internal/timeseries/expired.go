@@ -5,6 +5,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/internal/timeseries/aggregate"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
+	"github.com/atolldb/atoll/internal/feature"
 )
 
 // Buckets with expired samples.
@@ -15,11 +16,8 @@ import (
 // function's state after the deleted samples of that bucket, and a computation continues from there.
 //
 // That state is missing if samples were deleted before the rule began to track them: before the rule was created, on the server
-// that it was imported from, or before the cluster had summaryFormat. Such a bucket is corrected by the one sample that has
+// that it was imported from, or before the cluster had feature.SeriesRuleSummary. Such a bucket is corrected by the one sample that has
 // changed (correction.go). If that can't be done exactly, the write is refused.
-
-// summaryFormat is the format version from which rules store a summary.
-const summaryFormat = 5
 
 // summary is what a rule knows of the samples that retention has deleted.
 type summary struct {
@@ -56,7 +54,7 @@ func (r *Rule) summarizes(t int64, c coverage) bool {
 // TrackExpired makes the rules keep track of the samples that retention deletes, if the cluster's format version allows that.
 // Call it before changing the samples or the retention.
 func (s *Series) TrackExpired(format uint64) {
-	if format < summaryFormat {
+	if !feature.SeriesRuleSummary.EnabledAt(format) {
 		return
 	}
 	for i := range s.rules {

@@ -6,13 +6,14 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/timeseries/aggregate"
 	"github.com/atolldb/atoll/datanode/internal/timeseries/chunk"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/feature"
 )
 
 // An imported rule has its open bucket's state, but neither the expired samples nor, for these functions, their number.
 // It stores no summary before the cluster's format allows one.
 func TestLateSampleAfterAnImport(t *testing.T) {
 	for f, want := range map[aggregate.Func]float64{aggregate.Sum: 502, aggregate.Max: 500, aggregate.First: 500, aggregate.Last: 1} {
-		for _, format := range []uint64{summaryFormat - 1, summaryFormat} {
+		for _, format := range []uint64{feature.SeriesRuleSummary.Format() - 1, feature.SeriesRuleSummary.Format()} {
 			st := storetest.Open(t)
 			update(t, st, "d", func(s *Series) { s.SetLinks(Links{Source: []byte("k")}) })
 			update(t, st, "k", func(s *Series) {
@@ -29,7 +30,7 @@ func TestLateSampleAfterAnImport(t *testing.T) {
 			})
 			update(t, st, "k", func(s *Series) {
 				got, _ := s.OpenBucket([]byte("d"))
-				if got.Value != want || s.rules[0].expired.tracked != (format == summaryFormat) {
+				if got.Value != want || s.rules[0].expired.tracked != (format == feature.SeriesRuleSummary.Format()) {
 					t.Errorf("%v in format %d: got %v, want %v; the summary is %+v", f, format, got.Value, want, s.rules[0].expired)
 				}
 			})

@@ -38,7 +38,7 @@ const (
 const (
 	flagEntered = 32 << iota
 	flagOverflowed
-	flagTracked // A summary follows the rule's state. Since summaryFormat.
+	flagTracked // A summary follows the rule's state. Since feature.SeriesRuleSummary.
 	ruleFlagsEnd
 )
 

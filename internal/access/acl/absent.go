@@ -5,11 +5,7 @@ import (
 	"strings"
 )
 
-// AbsentFormat is the first cluster format version whose nodes accept rules about absentNames. Earlier nodes can't parse them,
-// and would deny the token everything.
-const AbsentFormat = 5
-
-// absentNames has the commands, subcommands and categories of Redis, its modules and its relatives that Atoll lacked before AbsentFormat.
+// absentNames has the commands, subcommands and categories of Redis, its modules and its relatives that Atoll lacked before feature.AbsentCommandRules.
 // It also has the commands that Atoll has added since.
 // Denying one is harmless. They are listed so that a mistyped denial is still refused. A name stays here when Atoll gains it.
 var absentNames = strings.Fields(`
@@ -40,7 +36,7 @@ var absentNames = strings.Fields(`
 	search.clusterinfo search.clusterrefresh search.clusterset timeseries.clusterset timeseries.refreshcluster
 `)
 
-// FirstAbsent returns the first of the valid rules that needs AbsentFormat, or "".
+// FirstAbsent returns the first of the valid rules that needs feature.AbsentCommandRules, or "".
 func FirstAbsent(rules string) string {
 	for rule := range strings.FieldsSeq(strings.ToLower(rules)) {
 		if strings.ContainsAny(rule[:1], "+-") && slices.Contains(absentNames, rule[1:]) {

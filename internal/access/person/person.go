@@ -9,9 +9,6 @@ import (
 	"strings"
 )
 
-// Format is the first format version that records sessions, the origins of tokens, and how sign-in rules check addresses.
-const Format = 5
-
 // selectorLenMax bounds each list of a Selector, because revocations store it.
 const selectorLenMax = 16
 

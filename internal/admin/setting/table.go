@@ -3,6 +3,7 @@ package setting
 import (
 	"strings"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/keyevent"
@@ -34,7 +35,7 @@ var table = []Setting{
 		Title:  "Limits",
 	},
 	{
-		Name: "eviction", Field: "Eviction", Kind: Word, Example: "allkeys-lru", Format: 3, Tenant: true,
+		Name: "eviction", Field: "Eviction", Kind: Word, Example: "allkeys-lru", Format: feature.Eviction.Format(), Tenant: true,
 		Choices: evictionChoices(), absent: adminapi.NoEviction, same: strings.EqualFold,
 		CreateHelp: evictionHelp(), UpdateHelp: evictionHelp(),
 		Sample: "noeviction   # as Redis' maxmemory-policy; any other policy needs a hard limit on bytes or keys",
@@ -47,21 +48,21 @@ var table = []Setting{
 		Title:      "Keyspace events", FormHelp: "The events to publish, in the letters of Redis' notify-keyspace-events. Leave it empty for none.",
 	},
 	{
-		Name: "ignore-select", Field: "IgnoreSelect", Kind: Switch, Format: 2, Tenant: true,
+		Name: "ignore-select", Field: "IgnoreSelect", Kind: Switch, Format: feature.IgnoreSelect.Format(), Tenant: true,
 		CreateHelp: "SELECT answers OK and changes nothing, as in Kvrocks",
 		UpdateHelp: "on (SELECT answers OK and changes nothing, as in Kvrocks) or off",
 		Sample:     "false   # true: SELECT changes nothing, as in Kvrocks",
 		Title:      "Ignore SELECT", FormHelp: "If on, SELECT answers OK and changes nothing, as in Kvrocks.",
 	},
 	{
-		Name: "cluster-mode", Field: "ClusterMode", Kind: Switch, Format: 3, Tenant: true,
+		Name: "cluster-mode", Field: "ClusterMode", Kind: Switch, Format: feature.ClusterMode.Format(), Tenant: true,
 		CreateHelp: "clients see a Redis Cluster",
 		UpdateHelp: "on (clients see a Redis Cluster) or off",
 		Sample:     "false    # true: clients see a Redis Cluster",
 		Title:      "Cluster mode", FormHelp: "If on, clients see a Redis Cluster.",
 	},
 	{
-		Name: "broadcast-events", Field: "BroadcastEvents", Kind: Switch, Format: 5, Tenant: true,
+		Name: "broadcast-events", Field: "BroadcastEvents", Kind: Switch, Format: feature.LocalEvents.Format(), Tenant: true,
 		CreateHelp: "with shards in cluster mode, every primary sends the keyspace events of all shards",
 		UpdateHelp: "on (with shards in cluster mode, every primary sends the keyspace events of all shards) or off (only its own, as in Redis Cluster)",
 		Sample:     "false   # true: in cluster mode, every primary sends the keyspace events of all shards",
@@ -80,19 +81,19 @@ var table = []Setting{
 		Title:  "Suspended",
 	},
 	{
-		Name: "group", Field: "Group", Kind: Group, Format: 3,
+		Name: "group", Field: "Group", Kind: Group, Format: feature.Groups.Format(),
 		CreateHelp: "id of the group that is to own the namespace (default: one of those with the most room)",
 		Sample:     "1            # or group-selector: {disk: nvme}; places a new namespace, and must match an existing one",
 		Title:      "Group", FormHelp: "The id of the group that is to own the namespace. Leave it empty for one of those with the most room.",
 	},
 	{
-		Name: "group-selector", Field: "GroupSelector", Kind: Selector, Format: 3,
+		Name: "group-selector", Field: "GroupSelector", Kind: Selector, Format: feature.Groups.Format(),
 		CreateHelp: "place and later move it only among the groups with this label, KEY=VALUE; may be repeated",
 		UpdateHelp: "let it move only to groups with this label, KEY=VALUE; may be repeated, and replaces the selector; \"none\" removes the selector",
 		Title:      "Group selector", FormHelp: "The namespace is placed in, or moved to, only groups with all of these labels. One key=value on each line.",
 	},
 	{
-		Name: "shards", Field: "Shards", Kind: Shards, Format: 4, Tenant: true,
+		Name: "shards", Field: "Shards", Kind: Shards, Format: feature.Shards.Format(), Tenant: true,
 		CreateHelp: "number of shards, up to 256, which are spread over the groups unless --group is given; with more than one,\nmost commands need their keys in one hash slot (default: 1)",
 		Sample:     "1           # up to 256; must match an existing namespace, which only ns reshard changes",
 		Title:      "Shards", FormHelp: "Up to 256, for a namespace that outgrows one group. With more than one, most commands need their keys in one hash slot. Leave it empty for one.",

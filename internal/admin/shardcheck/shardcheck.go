@@ -12,9 +12,6 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// FormatVersion is the first format version in which nodes send these lists.
-const FormatVersion = 5
-
 // Restrictions says what a namespace gives up with its first split.
 func Restrictions() []string {
 	return []string{

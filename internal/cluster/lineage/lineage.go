@@ -21,8 +21,6 @@ import (
 )
 
 const (
-	// Format is the first cluster format version whose metadata lists its segments.
-	Format = 5
 	// SegmentsMax is the number of segments that the metadata retains.
 	SegmentsMax = 1024
 	// OutdatedField is the field or location of an error whose cause is that some node has metadata that the service lacks.

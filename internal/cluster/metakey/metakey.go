@@ -19,9 +19,6 @@ import (
 )
 
 const (
-	// Format is the first cluster format version whose backup schedule can have a recipient.
-	Format = 5
-
 	fileBytesMax = 64 << 10
 )
 

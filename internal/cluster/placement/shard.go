@@ -14,11 +14,6 @@ import (
 const (
 	// ShardsMax is the number of active shards that a namespace may have.
 	ShardsMax = 256
-	// ShardsFormat is the format version of the cluster that shards need.
-	ShardsFormat = 4
-	// LocalEventsFormat is the format version from which the keyspace events of a sharded namespace in cluster mode stay in the
-	// group of their key, unless the namespace has the setting broadcast-events.
-	LocalEventsFormat = 5
 )
 
 // The states of a shard.

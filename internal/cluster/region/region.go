@@ -14,8 +14,6 @@ import (
 )
 
 const (
-	// Format is the first cluster format version that has regions.
-	Format = 5
 	// Default is the name of the first region, until one of its nodes is configured with another.
 	Default = "default"
 	// FencedField is the location in the admin API's refusal by a node that is fenced for an unfinished promotion. The message is the id of

@@ -7,6 +7,8 @@ import (
 	"cmp"
 	"iter"
 	"slices"
+
+	"github.com/atolldb/atoll/internal/feature"
 )
 
 // Type identifies a data type. The numbers are stored on disk, so they must never change, and new types are added at
@@ -55,26 +57,26 @@ var table = [End]Info{
 		Columns: []string{"Entry", "Fields"}, AddCommand: "XADD",
 	},
 	JSON: {
-		Name: "ReJSON-RL", APIName: "json", Noun: "JSON document", Plural: "JSON documents", Format: 3, Layout: Bytes,
+		Name: "ReJSON-RL", APIName: "json", Noun: "JSON document", Plural: "JSON documents", Format: feature.JSONAndBloom.Format(), Layout: Bytes,
 		Module: &Module{Name: "ReJSON", Product: "RedisJSON", Group: "json", EncodingMax: 4},
 	},
 	Bloom: {
-		Name: "MBbloom--", APIName: "bloom", Noun: "Bloom filter", Plural: "Bloom filters", Format: 3, Layout: HeaderAndBytes,
+		Name: "MBbloom--", APIName: "bloom", Noun: "Bloom filter", Plural: "Bloom filters", Format: feature.JSONAndBloom.Format(), Layout: HeaderAndBytes,
 		Module:  &Module{Name: "bf", Product: "RedisBloom", Group: "bloom", EncodingMax: 4},
 		Columns: []string{"Property", "Value"}, AddCommand: "BF.ADD",
 	},
 	TimeSeries: {
-		Name: "TSDB-TYPE", APIName: "timeseries", Noun: "time series", Plural: "time series", Format: 4, Layout: Entries,
+		Name: "TSDB-TYPE", APIName: "timeseries", Noun: "time series", Plural: "time series", Format: feature.TimeSeries.Format(), Layout: Entries,
 		Module:  &Module{Name: "timeseries", Product: "RedisTimeSeries", Group: "timeseries", EncodingMax: 9},
 		Columns: []string{"Timestamp", "Value"}, AddCommand: "TS.ADD",
 	},
 	TDigest: {
-		Name: "TDIS-TYPE", APIName: "tdigest", Noun: "t-digest", Plural: "t-digests", Format: 4, Layout: HeaderAndBytes,
+		Name: "TDIS-TYPE", APIName: "tdigest", Noun: "t-digest", Plural: "t-digests", Format: feature.TimeSeries.Format(), Layout: HeaderAndBytes,
 		Module:  &Module{Name: "bf", Product: "RedisBloom", Group: "tdigest"},
 		Columns: []string{"Property", "Value"}, AddCommand: "TDIGEST.ADD",
 	},
 	SortedInt: {
-		Name: "sortedint", APIName: "sortedint", Noun: "set of sorted integers", Plural: "sets of sorted integers", Format: 4, Layout: Members,
+		Name: "sortedint", APIName: "sortedint", Noun: "set of sorted integers", Plural: "sets of sorted integers", Format: feature.TimeSeries.Format(), Layout: Members,
 		Module:  &Module{},
 		Columns: []string{"Integer"}, AddCommand: "SIADD",
 		Verify: [][]string{{"SIRANGEBYVALUE", "-inf", "+inf"}},

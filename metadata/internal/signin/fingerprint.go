@@ -9,9 +9,6 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// FingerprintFormat is the first format version in which sessions and temporary tokens record Person.Fingerprint.
-const FingerprintFormat = 6
-
 // fingerprint identifies an issuer together with one of its audiences. It only detects changes of the configuration, so it can be short.
 func (c Config) fingerprint(audience string) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q", c.Issuer, audience))

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/internal/peer/writestream"
 	"github.com/atolldb/atoll/datanode/resp"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/mtls"
@@ -240,7 +241,7 @@ func TestWriteStreamsAreLimited(t *testing.T) {
 
 func TestWriteStreamsWaitForTheirFormat(t *testing.T) {
 	runPair(t, pairOptions{}, func(p *pair) {
-		p.changeViews(func(f *atollpb.ViewFrame) { f.Cluster.FormatVersion = writestream.Format - 1 }, p.primary, p.replica)
+		p.changeViews(func(f *atollpb.ViewFrame) { f.Cluster.FormatVersion = feature.WriteStreams.Format() - 1 }, p.primary, p.replica)
 		c := p.dial(p.replica)
 		c.expect("INCR n", ":1\r\n")
 		p.changeViews(unchanged, p.primary, p.replica)

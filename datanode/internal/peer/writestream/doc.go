@@ -18,6 +18,3 @@
 //     compares the two nodes' metadata. When the replica has another view, it opens another stream.
 //   - When either node's view changes, that node checks its peer again before it acts on the next message.
 package writestream
-
-// Format is the first format version in which primaries accept write streams.
-const Format = 6

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/recovery/timeline"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 	"github.com/atolldb/atoll/rpc/group"
@@ -19,8 +20,7 @@ import (
 // checksums with the new primary, and records it beside the scheduled saves of the replaced generation. The entries up to the fork are
 // kept for as long as that primary's epoch is. A missing or damaged record only means that restores don't use the replaced log.
 const (
-	forkFile   = "fork.json"
-	forkFormat = 6 // The first cluster format version that has the file.
+	forkFile = "fork.json"
 )
 
 // forkRecord is the content of forkFile.
@@ -42,7 +42,7 @@ func (m *Manager) RecordFork(s *store.Store, index uint64, sum uint32, primaryEp
 		return
 	}
 	view := m.cfg.Views.Current()
-	if view == nil || view.FormatVersion() < forkFormat {
+	if view == nil || !feature.ForkRecord.EnabledAt(view.FormatVersion()) {
 		return
 	}
 	if view.Group(timeline.GroupWithHistory(view, s.Applied().History)).GetEpoch() != primaryEpoch {

@@ -34,9 +34,6 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Format is the first format version in which nodes copy scripts.
-const Format = 6
-
 // prefetchBackoff is how long Prefetch ignores a cache after a failed transfer.
 const prefetchBackoff = time.Minute
 

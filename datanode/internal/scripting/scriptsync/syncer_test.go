@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
@@ -14,7 +15,7 @@ func newSyncer(t *testing.T, group *atollpb.Group) *Syncer {
 	views := tenanttest.OpenViews(t)
 	tenanttest.Install(t, views, &atollpb.ViewFrame{
 		Full: true, Last: true, Revision: 1, Groups: []*atollpb.Group{group},
-		Cluster: &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), FormatVersion: Format},
+		Cluster: &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), FormatVersion: feature.ScriptCopies.Format()},
 	})
 	return New(Config{NodeID: "new", GroupID: func() uint32 { return 1 }, Views: views})
 }

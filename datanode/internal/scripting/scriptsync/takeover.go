@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -17,7 +18,7 @@ func (s *Syncer) followView() {
 	defer s.mu.Unlock()
 	before, now := s.seen.Load(), s.cfg.Views.Current()
 	defer s.seen.Store(now)
-	if before == nil || now == nil || now.FormatVersion() < Format {
+	if before == nil || now == nil || !feature.ScriptCopies.EnabledAt(now.FormatVersion()) {
 		return
 	}
 	s.followSwitchover(before.Group(group), now.Group(group))

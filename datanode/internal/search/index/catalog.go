@@ -13,13 +13,14 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/search/table"
 	"github.com/atolldb/atoll/datanode/internal/search/vector"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/feature"
 )
 
 // The first byte of a stored definition stands for the format of all the index's rows, which includes the analysis of text.
 // It is the index's schema.Index.Format, less versionOffset.
 const (
-	versionOffset = search.FormatVersion - 1
-	versionNewest = search.FoldingFormat - versionOffset
+	versionOffset = int(feature.Search) - 1
+	versionNewest = int(feature.CaseFolding) - versionOffset
 )
 
 // Index is a stored definition. It is shared between transactions, and never modified.
@@ -80,7 +81,7 @@ func Check(def *schema.Index) error {
 
 // encode returns the version, the id, the number of aliases, the aliases and the arguments of FT.CREATE.
 func (ix *Index) encode() []byte {
-	version := byte(ix.Def.Format() - versionOffset)
+	version := byte(ix.Def.Format() - uint64(versionOffset))
 	b := appendInt(appendFixed([]byte{version}, ix.ID), len(ix.Aliases))
 	for _, s := range slices.Concat(ix.Aliases, ix.Def.Args()) {
 		b = appendString(b, s)
@@ -91,9 +92,9 @@ func (ix *Index) encode() []byte {
 // FormatOf returns the cluster's format version that a stored definition needs.
 func FormatOf(definition []byte) uint64 {
 	if len(definition) == 0 {
-		return search.FormatVersion
+		return feature.Search.Format()
 	}
-	return uint64(definition[0]) + versionOffset
+	return uint64(int(definition[0]) + versionOffset)
 }
 
 func decodeIndex(d decoder) (*Index, error) {

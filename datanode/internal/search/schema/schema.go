@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/internal/feature"
 )
 
 // The limits of a definition.
@@ -140,17 +140,17 @@ const (
 func (x *Index) Format() uint64 {
 	switch {
 	case x.Legacy:
-		return search.FormatVersion
+		return feature.Search.Format()
 	case x.LowerCaseOnly:
-		return search.IndexFormat
+		return feature.SearchIndexV2.Format()
 	}
-	return search.FoldingFormat
+	return feature.CaseFolding.Format()
 }
 
 // SetFormat gives a new definition the rules of a cluster's format version.
 func (x *Index) SetFormat(format uint64) {
-	x.Legacy = format < search.IndexFormat
-	x.LowerCaseOnly = format < search.FoldingFormat
+	x.Legacy = !feature.SearchIndexV2.EnabledAt(format)
+	x.LowerCaseOnly = !feature.CaseFolding.EnabledAt(format)
 }
 
 // KeyType returns the type of the documents, as FT.CREATE spells it.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc"
@@ -50,7 +51,7 @@ type link struct {
 // connect opens the first stream, and waits until the target has begun an empty copy.
 func (l *link) connect(ctx context.Context) error {
 	defer l.source.startDeadline(connectTimeout, fmt.Sprintf("the primary of group %d didn't answer", l.target)).Stop()
-	l.resumable = l.source.primary.view.FormatVersion() >= rpc.FormatMoveResume
+	l.resumable = feature.MoveResume.EnabledAt(l.source.primary.view.FormatVersion())
 	return targetError(l.handshake(ctx, false))
 }
 

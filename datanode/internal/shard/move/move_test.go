@@ -343,7 +343,7 @@ func TestLostSealIsWrittenAgain(t *testing.T) {
 	})
 }
 
-// Below rpc.FormatMoveResume the target may run an earlier release, and no attempt is resumed.
+// Below feature.MoveResume the target may run an earlier release, and no attempt is resumed.
 func TestFaultAtEachFrame(t *testing.T) {
 	for step, at := range map[string]func(*atollpb.MoveFrame) bool{
 		"hello": func(f *atollpb.MoveFrame) bool { return f.GetHello() != nil },

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
-	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"google.golang.org/grpc/codes"
@@ -21,7 +21,7 @@ var errCut = status.Error(codes.Unavailable, "cut cable")
 // runResumable is runCluster at a format version that resumes moves.
 func runResumable(t *testing.T, f func(*testing.T, *testCluster)) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
-		c.format = rpc.FormatMoveResume
+		c.format = feature.MoveResume.Format()
 		f(t, c)
 	})
 }

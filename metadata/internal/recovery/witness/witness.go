@@ -14,6 +14,7 @@ import (
 
 	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/internal/cluster/lineage"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
@@ -120,7 +121,7 @@ func (s *Service) record(ctx context.Context, claim *lineage.Claim) error {
 
 // isEarlierVoter reports whether a metadata node is known to run a release that lacks the command RecordWitness.
 func isEarlierVoter(b control.Behind) bool {
-	return b.Role == atollpb.NodeRole_NODE_ROLE_META && b.Format != 0 && b.Format < lineage.Format
+	return b.Role == atollpb.NodeRole_NODE_ROLE_META && b.Format != 0 && !feature.Lineage.EnabledAt(b.Format)
 }
 
 // runTerms gives each of this node's terms as the leader a segment at once. Until then, a voter with entries that the leader
@@ -147,7 +148,7 @@ func (s *Service) beginTerm(ctx context.Context) error {
 	}
 	term, _ := s.node.ReadyLeaderTerm()
 	cluster := s.node.State().Cluster()
-	if cluster.GetFormatVersion() < lineage.Format || len(cluster.MetadataNodes) == 1 || cluster.Lineage.GetTerm() == term {
+	if !feature.Lineage.EnabledAt(cluster.GetFormatVersion()) || len(cluster.MetadataNodes) == 1 || cluster.Lineage.GetTerm() == term {
 		return nil
 	}
 	_, err := s.node.ProposeInTerm(ctx, term, &raftfsm.BeginTerm{})
@@ -159,7 +160,7 @@ func (s *Service) beginTerm(ctx context.Context) error {
 // may be on the other side of a promotion. For a node without a leader, they are the other voters.
 func (s *Service) nodesToProbe(ctx context.Context) (list []address) {
 	state := s.node.Committed()
-	if state.Format() < lineage.Format {
+	if !feature.Lineage.EnabledAt(state.Format()) {
 		return nil
 	}
 	if _, _, ok := s.node.Leader(); !ok || s.node.Rival() != "" {

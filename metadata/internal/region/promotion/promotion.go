@@ -31,6 +31,7 @@ import (
 
 	"github.com/atolldb/atoll/internal/cluster/lineage"
 	"github.com/atolldb/atoll/internal/cluster/region"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/region/succession"
@@ -133,9 +134,9 @@ func (c *Coordinator) run(ctx context.Context, r Request, check func(*survey) er
 
 func checkRequest(local *raftfsm.State, own string, r adminapi.PromoteRegion) error {
 	switch {
-	case local.Format() < region.Format:
+	case !feature.Regions.EnabledAt(local.Format()):
 		return &raftfsm.Error{Code: raftfsm.CodeUpgradePending, Message: fmt.Sprintf(
-			"regions need format version %d, and the cluster has version %d: finish its upgrade first", region.Format, local.Format())}
+			"regions need format version %d, and the cluster has version %d: finish its upgrade first", feature.Regions.Format(), local.Format())}
 	case r.Region != "" && r.Region != own:
 		return refusef("this metadata node is in region %s: to promote region %q, send the request to one of its metadata nodes (--admin-addr)", own, r.Region)
 	case !r.AcceptLoss && !r.DryRun:

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/internal/cluster/lineage"
 	"github.com/atolldb/atoll/internal/cluster/region"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -64,7 +65,7 @@ func (c *Coordinator) findRollback(ctx context.Context, known *newestCluster) *r
 		return nil
 	}
 	local, err := c.LocalState()
-	if err != nil || local.Format() < region.Format || len(local.Regions()) < 2 {
+	if err != nil || !feature.Regions.EnabledAt(local.Format()) || len(local.Regions()) < 2 {
 		return nil
 	}
 	nodes := nodesIn(&atollpb.ViewFrame{Cluster: local.Cluster(), Nodes: slices.Collect(local.Nodes())})

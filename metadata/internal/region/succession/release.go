@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/internal/cluster/lineage"
 	"github.com/atolldb/atoll/internal/cluster/region"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/internal/voting/fence"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -20,7 +21,7 @@ func (s *Service) repeatReleases(ctx context.Context) {
 	for retry.Sleep(ctx, retryEvery) {
 		state := s.node.Committed()
 		cluster := state.Cluster()
-		if cluster.GetFormatVersion() < region.Format {
+		if !feature.Regions.EnabledAt(cluster.GetFormatVersion()) {
 			continue
 		}
 		vote := s.node.Vote()

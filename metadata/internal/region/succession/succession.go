@@ -21,6 +21,7 @@ import (
 	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/internal/cluster/failback"
 	"github.com/atolldb/atoll/internal/cluster/lineage"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/internal/voting/fence"
 	"github.com/atolldb/atoll/rpc"
@@ -145,7 +146,7 @@ func (s *Service) learnFromPeers(ctx context.Context) {
 	if _, _, hasLeader := s.node.Leader(); hasLeader || s.node.Successor() != nil {
 		return
 	}
-	if s.node.CheckNotFenced() == nil && s.node.Committed().Format() >= lineage.Format {
+	if s.node.CheckNotFenced() == nil && feature.Lineage.EnabledAt(s.node.Committed().Format()) {
 		return
 	}
 	salvaged, err := s.node.Salvaged()

@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -52,7 +53,7 @@ func (w *world) apply(c raftfsm.Command) uint64 {
 }
 
 func (w *world) raise() raftfsm.Command {
-	return &raftfsm.RaiseFormat{Version: raftfsm.NameHistoryFormat, ClusterRevision: w.fsm.State().Cluster().ModifiedRevision}
+	return &raftfsm.RaiseFormat{Version: feature.PastNames.Format(), ClusterRevision: w.fsm.State().Cluster().ModifiedRevision}
 }
 
 // reloaded returns the state after a round trip through a snapshot.

@@ -1,6 +1,9 @@
 package searchcmd
 
-import "github.com/atolldb/atoll/datanode/internal/search"
+import (
+	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/internal/feature"
+)
 
 func configGetCommand(c *call) error {
 	c.args.Accept("GET")
@@ -30,7 +33,7 @@ func configSetCommand(c *call) error {
 	if changed == c.settings { // Atoll 0.3 allowed this with any key patterns.
 		return c.replyOK(nil)
 	}
-	if c.Format < search.SettingsFormat {
+	if !feature.SearchSettings.EnabledAt(c.Format) {
 		return search.NeedsUpgrade("FT.CONFIG SET")
 	}
 	c.authorizePrefixes("") // The settings apply to the indexes of all keys.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/admin/shardcheck"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/protobuf/proto"
 )
@@ -72,7 +72,7 @@ func (r *Reporter) check(p *report, st *Namespace, pending *unreported) *atollpb
 		st.restoreUnreported(pending)
 	}
 	use := r.measure(st, ns, p.data, p.elapsed, p.now)
-	if p.view.FormatVersion() >= shardcheck.FormatVersion {
+	if feature.ShardCheck.EnabledAt(p.view.FormatVersion()) {
 		use.ShardRefusals = st.Refused.Latest(&st.Queue.Clock, p.now)
 	}
 	st.reported.overSoft = len(use.OverSoft) > 0

@@ -15,9 +15,6 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// FormatSubscriberQuery is the format version from which nodes answer a SubscriberQuery.
-const FormatSubscriberQuery = 5
-
 // WriteSubscriberReport writes the only reply of a routed session that was opened with a SubscriberQuery.
 func WriteSubscriberReport(out *family.Reply, report *atollpb.SubscriberReport) {
 	out.Bulk(marshal(report))
