@@ -1,12 +1,14 @@
 package datanode
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"syscall"
 
+	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/rpc/atomicfile"
@@ -15,6 +17,22 @@ import (
 // discardFile marks a data directory whose content is being deleted. After a crash, the marker keeps the node from
 // starting on the remaining files.
 const discardFile = "DISCARDING"
+
+// openDataDir prepares the data directory, and returns the node's identity.
+func openDataDir(c *Config) (*membership.Identity, error) {
+	if err := prepareDir(c.Machine, c.Dir); err != nil {
+		return nil, err
+	}
+	identity, err := membership.OpenIdentityOn(c.Machine, c.Dir, c.NodeID)
+	if err != nil {
+		return nil, err
+	}
+	joined := identity.LastJoin().GetGroup().GetId()
+	if joined != 0 && c.Group != 0 && joined != c.Group {
+		return nil, fmt.Errorf("group: the data directory %s belongs to group %d, not %d: set that group or omit the setting, or use an empty data directory", c.Dir, joined, c.Group)
+	}
+	return identity, nil
+}
 
 // prepareDir restricts the directory to its owner, because the stored view contains the key for token hashes. It also
 // finishes a discardData that a crash interrupted.
@@ -26,6 +44,33 @@ func prepareDir(m machine.Machine, dir string) error {
 		return discardData(m, dir)
 	}
 	return nil
+}
+
+// discardDataIfRefused implements Config.DiscardData. It tries to join the cluster. If the cluster refuses the node's data, it
+// deletes the data and reopens the empty directory.
+func (n *Node) discardDataIfRefused(ctx context.Context) error {
+	if !n.cfg.DiscardData {
+		return nil
+	}
+	if !n.identity.HasData() && n.identity.ClusterID() == "" {
+		return nil // The directory is new.
+	}
+	_, err := n.registration().Join(ctx)
+	if !membership.Discardable(err) {
+		return nil // Either the cluster accepted the data, or Run will retry the join.
+	}
+	n.cfg.Log.Warn("discarding this node's data, as asked for", "err", err)
+	if err := errors.Join(n.member.Close(), n.views.Close()); err != nil {
+		return err
+	}
+	if err := discardData(n.cfg.Machine, n.cfg.Dir); err != nil {
+		return err
+	}
+	n.identity, err = membership.OpenIdentityOn(n.cfg.Machine, n.cfg.Dir, n.cfg.NodeID)
+	if err != nil {
+		return err
+	}
+	return n.openViewAndStore()
 }
 
 // discardData removes everything in the node's directory except the saves. If the process crashes in between, the next

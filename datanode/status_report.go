@@ -1,21 +1,23 @@
 package datanode
 
 import (
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/internal/shard/shardwatch"
 	"github.com/atolldb/atoll/datanode/membership"
+	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/mtls"
 )
 
 const noteBytesMax = 256
@@ -31,37 +33,35 @@ type reportSource struct {
 }
 
 func (n *Node) newReporter() *membership.Reporter {
-	usage := command.NewUsage(n.executor)
+	usage := command.NewUsage(n.sessions.executor)
 	usage.GroupID = n.member.GroupID
 	return &membership.Reporter{
-		Subject: &reportSource{n: n, usage: usage}, ClusterID: n.identity.ClusterID, Client: n.meta, Views: n.views, Log: n.cfg.Log,
-		Heard: &n.liveness,
+		Subject:   &reportSource{n: n, usage: usage},
+		ClusterID: n.identity.ClusterID,
+		Client:    n.meta,
+		Views:     n.views,
+		Heard:     &n.liveness,
+		Log:       n.cfg.Log,
 	}
-}
-
-func (n *Node) flushReporter() *membership.FlushReporter {
-	return &membership.FlushReporter{Flushes: n.executor, Identity: n.identity, Client: n.meta, Views: n.views, Window: membership.FlushWindow}
 }
 
 // Report returns the part of the report that is cheap enough to build on every poll.
 func (r *reportSource) Report() *atollpb.NodeReport {
-	if r.n.isSwitchoverTarget() {
-		r.n.syncLog() // This node is about to become the primary, and writes are paused until it has fsynced the whole log.
+	n := r.n
+	if n.isSwitchoverTarget() {
+		n.syncLog() // This node is about to become the primary, and writes are paused until it has fsynced the whole log.
 	}
-	if s := r.n.member.Store(); s != nil {
+	if s := n.member.Store(); s != nil {
 		r.lag.record(time.Now(), s.Log().State())
 	}
-	report := r.n.buildReport(&r.purges)
-	report.Moves, report.StrayCopies, report.StrayCopiesPending = r.n.moves.Report()
-	r.n.reportStandbys(report)
-	report.Health = r.n.healthFacts()
-	if s := r.n.member.Store(); s != nil {
-		report.Health.ImportIdleMs = r.imports.idleTimes(r.n.lockingImports(s), time.Now())
+	report := n.buildReport(&r.purges)
+	n.reportMoves(report)
+	n.reportStandbys(report)
+	report.Health = n.healthFacts()
+	if s := n.member.Store(); s != nil {
+		report.Health.ImportIdleMs = r.imports.idleTimes(n.lockingImports(s), time.Now())
 	}
-	if d := r.n.disk.Load(); d != nil {
-		report.Disk = d.report(r.n.member.Store())
-		report.Health.DiskLow = d.low
-	}
+	n.reportDisk(report)
 	return report
 }
 
@@ -72,7 +72,8 @@ func (r *reportSource) Awaited() bool { return r.n.isSwitchoverTarget() }
 func (r *reportSource) AddTotals(to *atollpb.NodeReport) {
 	if s := r.n.member.Store(); s != nil {
 		size := r.sizes.Update(s, r.n.views.Current(), r.n.member.GroupID())
-		to.Keys, to.Bytes = size.Keys, size.Bytes
+		to.Keys = size.Keys
+		to.Bytes = size.Bytes
 		to.Followers = r.lag.followerLags(time.Now(), r.n.member.Followers())
 	}
 }
@@ -85,24 +86,9 @@ func (r *reportSource) AddUses(to *atollpb.NodeReport, again bool) {
 	}
 	to.TokenUses, to.NamespaceUses = r.usage.Collect(r.n.views.Current(), r.n.member.Store(), time.Now())
 	to.ActivityMs = uint32(r.usage.CoveredDuration().Milliseconds())
-	if to.Load = r.usage.NodeLoad(); to.Load != nil {
+	to.Load = r.usage.NodeLoad()
+	if to.Load != nil {
 		to.Load.MemoryLimitBytes = uint64(max(r.n.cfg.AvailableMemoryBytes, 0))
-	}
-}
-
-// isSwitchoverTarget reports whether a switchover to this node is in progress. The old primary accepts no writes while
-// this node catches up.
-func (n *Node) isSwitchoverTarget() bool {
-	v := n.views.Current()
-	return v != nil && v.Group(n.member.GroupID()).GetPromotion().GetTarget() == n.cfg.NodeID
-}
-
-// syncLog fsyncs the log now, instead of waiting for the periodic fsync.
-func (n *Node) syncLog() {
-	if s := n.member.Store(); s != nil {
-		if err := s.SyncLog(); err != nil && !errors.Is(err, store.ErrClosed) {
-			n.cfg.Fatal(err)
-		}
 	}
 }
 
@@ -112,14 +98,20 @@ func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
 	// final.
 	st := n.member.Status()
 	r := &atollpb.NodeReport{
-		NodeId: n.cfg.NodeID, Incarnation: n.identity.Incarnation(), ClusterAddr: n.cfg.ClusterAddr, State: st.State, QuiescedRevision: st.Quiesced, Syncing: st.Syncing,
-		FormatVersion: rpc.FormatNewest, UpgradeHold: n.cfg.UpgradeHold, Note: noteOf(st.Note), LostKeys: n.member.LostKeys(),
-		Backup: n.backups.State(),
+		NodeId:           n.cfg.NodeID,
+		Incarnation:      n.identity.Incarnation(),
+		ClusterAddr:      n.cfg.ClusterAddr,
+		State:            st.State,
+		QuiescedRevision: st.Quiesced,
+		Syncing:          st.Syncing,
+		FormatVersion:    rpc.FormatNewest,
+		UpgradeHold:      n.cfg.UpgradeHold,
+		Note:             noteOf(st.Note),
+		LostKeys:         n.member.LostKeys(),
+		Backup:           n.backups.State(),
 	}
-	if r.Note == "" && r.LostKeys > 0 {
-		r.Note = fmt.Sprintf("holds %d keys whose writes the cluster has lost: see atoll lost show %s", r.LostKeys, n.cfg.NodeID)
-	} else if keys := n.member.UnacknowledgedKeys(); r.Note == "" && keys > 0 {
-		r.Note = fmt.Sprintf("holds %d keys whose writes were never acknowledged, so nothing is lost: delete them with atoll lost remove %s", keys, n.cfg.NodeID)
+	if r.Note == "" {
+		r.Note = n.lostWritesNote(r.LostKeys)
 	}
 	v := n.views.Current()
 	if v != nil {
@@ -137,11 +129,15 @@ func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
 		r.Note = noteOf(err.Error())
 	}
 	if why := readOnly(s); why != "" {
-		r.State, r.Note = atollpb.NodeState_NODE_STATE_READ_ONLY, noteOf(why)
+		r.State = atollpb.NodeState_NODE_STATE_READ_ONLY
+		r.Note = noteOf(why)
 	}
-	log, applied := s.Log().State(), s.Applied()
+	log := s.Log().State()
+	applied := s.Applied()
 	r.Written = &atollpb.Position{HistoryId: applied.History, Epoch: log.LastEpoch, Index: log.Last}
-	r.SyncedIndex, r.CommitIndex, r.AppliedIndex = log.SyncedIndex, log.Committed, applied.Index
+	r.SyncedIndex = log.SyncedIndex
+	r.CommitIndex = log.Committed
+	r.AppliedIndex = applied.Index
 	r.ImportingNamespaces = slices.Sorted(maps.Keys(n.lockingImports(s)))
 	if from := n.member.RestoreWindow(); !from.IsZero() {
 		r.RestoreWindowMs = from.UnixMilli()
@@ -158,58 +154,102 @@ func noteOf(why string) string {
 	return strings.ToValidUTF8(why[:min(len(why), noteBytesMax)], "")
 }
 
-// readOnly returns the reason why a store refuses writes, or "" if it accepts them.
-func readOnly(s *store.Store) string {
-	lost := s.CheckFilesPresent()
-	switch {
-	case lost != nil:
-		return lost.Error()
-	case s.FirstCorruption() != nil:
-		return "damaged data was found: see the node's log output, and check its data directory with atoll debug verify"
-	case s.DiskFull():
-		return "the disk is full"
+// healthFacts returns the facts from which the metadata service derives this node's problems.
+func (n *Node) healthFacts() *atollpb.DataHealth {
+	h := &atollpb.DataHealth{
+		Following:     n.member.Status().SourceUp,
+		Differs:       noteOf(n.member.Divergence()),
+		DivergedSaves: uint64(n.member.DivergedSaves()),
 	}
-	return ""
+	wait, awaited := n.member.CommitWait()
+	h.CommitWaitMs = wait.Milliseconds()
+	h.Awaited = awaited
+	h.Unreachable = n.forwarding.handoffs.Unreachable()
+	if n.cfg.Identity != nil {
+		own, _ := n.cfg.Identity.Certificates()
+		h.Certificates = mtls.AppendLife(h.Certificates, "cluster", own)
+	}
+	if n.sessions.certificates != nil {
+		h.Certificates = mtls.AppendLife(h.Certificates, "resp", n.sessions.certificates.Current().Certificates[0].Leaf)
+	}
+	if s := n.member.Store(); s != nil {
+		h.DiskFull = s.DiskFull()
+		h.Damaged = s.FirstCorruption() != nil
+		h.DirectoryLost = s.CheckFilesPresent() != nil
+		h.HousekeepingFailures = housekeepingFailures(s, n.views.Current())
+		h.RefusesReplicated = s.Role() == store.Primary && !s.HasWriteQuorum(store.Replicated)
+	}
+	return h
 }
 
-// purgeReport caches the deleted namespaces that this node must report as purged: their rows are durably deleted,
-// but the view doesn't record that yet. A primary waits until the in-sync set has the purges. Otherwise the tombstone
-// could be removed while a failover can still bring the rows back.
-type purgeReport struct {
-	store *store.Store
-	view  *tenant.View
-	gone  int // Number of shards that the store had purged when list was computed.
-	list  []uint64
-	index uint64 // The log has the purges in list at or before this index.
-}
-
-// purgedNamespaceIDs returns the ids of the namespaces to report as purged. The list is recomputed only if the store, the number of
-// purged namespaces or the view's deleted namespaces have changed. self is "node id/incarnation".
-func (p *purgeReport) purgedNamespaceIDs(s *store.Store, v *tenant.View, self string) []uint64 {
-	if p.store != s || p.gone != s.ReclaimedNamespaceCount() || !v.SameTombstones(p.view) {
-		gone := s.ReclaimedNamespaces()
-		*p = purgeReport{store: s, gone: len(gone), index: s.Applied().Index, list: unrecordedPurges(v, gone, self)}
-	}
-	p.view = v // Don't keep the old view alive.
-	if s.Log().Committed() < p.index {
+// housekeepingFailures returns the store's failing background work, by namespace instead of by shard. v may be nil.
+func housekeepingFailures(s *store.Store, v *tenant.View) (list []*atollpb.HousekeepingFailure) {
+	if v == nil {
 		return nil
 	}
-	return p.list
-}
-
-// unrecordedPurges returns the namespaces whose shards are all in gone, which is sorted, and whose tombstones don't list the node self yet.
-func unrecordedPurges(v *tenant.View, gone []uint64, self string) (list []uint64) {
-	if len(gone) == 0 {
-		return nil
-	}
-	remains := func(s placement.Shard) bool {
-		_, ok := slices.BinarySearch(gone, uint64(s.ID))
-		return !ok
-	}
-	for ns := range v.Tombstones() {
-		if !slices.ContainsFunc(ns.AllShards(), remains) && !slices.Contains(ns.PurgedBy, self) {
-			list = append(list, ns.ID)
+	for _, f := range store.HousekeepingFailures(s) {
+		if _, ns := v.Shard(placement.ShardID(f.Namespace)); ns != nil {
+			list = append(list, &atollpb.HousekeepingFailure{NamespaceId: ns.ID, Task: f.Task, Error: noteOf(f.Err.Error())})
 		}
 	}
 	return list
+}
+
+// samplesMax bounds the number of samples that a lagEstimator keeps.
+const samplesMax = 1024
+
+// logSample records where the log ended at one time.
+type logSample struct {
+	at     time.Time
+	last   uint64
+	offset uint64 // In bytes.
+}
+
+// lagEstimator samples the growth of the log, to convert a replica's lag in entries to bytes and time. Older samples
+// are thinned out, so the estimate gets coarser as the lag grows.
+type lagEstimator struct{ samples []logSample }
+
+// record adds a sample if the end of the log has moved. If the log was truncated, it drops the earlier samples.
+func (e *lagEstimator) record(now time.Time, log replog.State) {
+	if n := len(e.samples); n > 0 {
+		newest := e.samples[n-1]
+		if newest.last == log.Last {
+			return
+		}
+		if newest.last > log.Last {
+			e.samples = nil
+		}
+	}
+	if len(e.samples) == samplesMax {
+		kept := e.samples[:0]
+		for i := 0; i < samplesMax; i += 2 {
+			kept = append(kept, e.samples[i])
+		}
+		e.samples = kept
+	}
+	e.samples = append(e.samples, logSample{now, log.Last, log.EndOffset})
+}
+
+// estimateLag estimates the lag of a replica that has written the log up to the given index. bytes is an upper bound, and
+// age is a lower bound.
+func (e *lagEstimator) estimateLag(now time.Time, written uint64) (bytes uint64, age time.Duration) {
+	i := sort.Search(len(e.samples), func(i int) bool { return e.samples[i].last > written })
+	if i == len(e.samples) {
+		return 0, 0
+	}
+	return e.samples[len(e.samples)-1].offset - e.samples[max(i-1, 0)].offset, now.Sub(e.samples[i].at)
+}
+
+// followerLags returns the lag of each of a primary's replicas.
+func (e *lagEstimator) followerLags(now time.Time, list []replication.FollowerStatus) []*atollpb.FollowerReport {
+	if len(e.samples) == 0 {
+		return nil
+	}
+	var all []*atollpb.FollowerReport
+	last := e.samples[len(e.samples)-1].last
+	for _, f := range list {
+		bytes, age := e.estimateLag(now, f.Written)
+		all = append(all, &atollpb.FollowerReport{NodeId: f.NodeID, Entries: last - min(last, f.Written), Bytes: bytes, Ms: age.Milliseconds()})
+	}
+	return all
 }

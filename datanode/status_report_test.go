@@ -2,18 +2,15 @@ package datanode
 
 import (
 	"context"
-	"net"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/compare"
-	"github.com/atolldb/atoll/datanode/tenant/tenanttest"
+	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"github.com/atolldb/atoll/rpc/grpctest"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -82,42 +79,6 @@ func TestReportIncludesUsage(t *testing.T) {
 	}
 }
 
-// startWithUser starts a primary that reports to service, and connects to it with the token of installUser.
-func startWithUser(t *testing.T, service atollpb.MetadataServer) (*Node, net.Conn) {
-	t.Helper()
-	n := open(t, config(t, t.TempDir(), grpctest.Serve(t, &atollpb.Metadata_ServiceDesc, service)))
-	n.lead(t)
-	installUser(t, n)
-	background(t, n.server.Run)
-	conn, err := net.Dial("tcp", n.cfg.RESPAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	requireOK(t, conn, "AUTH secret")
-	return n, conn
-}
-
-func requireOK(t *testing.T, conn net.Conn, command string) {
-	t.Helper()
-	_ = conn.SetDeadline(time.Now().Add(time.Minute))
-	replies, err := compare.NewConn(conn).Do(strings.Fields(command))
-	if err != nil || replies[0].Text != "OK" {
-		t.Fatalf("%s: %v, %v", command, replies, err)
-	}
-}
-
-// installUser adds namespace 2 with a token whose secret is "secret".
-func installUser(t *testing.T, n *Node) {
-	t.Helper()
-	v := n.views.Current()
-	tenanttest.Install(t, n.views, &atollpb.ViewFrame{
-		FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true,
-		Namespaces: []*atollpb.Namespace{{Id: 2, Name: "a", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE}},
-		Tokens:     []*atollpb.Token{{Id: "t2", NamespaceId: 2, Hash: v.HashSecret([]byte("secret")), Role: atollpb.Role_ROLE_READ_WRITE}},
-	})
-}
-
 // A status report can be marshaled even if it mentions a path that isn't valid UTF-8.
 func TestReportWithInvalidUTF8Path(t *testing.T) {
 	t.Parallel()
@@ -141,5 +102,41 @@ func TestReportWithInvalidUTF8Path(t *testing.T) {
 	r := n.buildReport(new(purgeReport))
 	if b, err := proto.Marshal(r); err != nil || r.GetNote() == "" {
 		t.Errorf("%d bytes with the note %q: %v", len(b), r.GetNote(), err)
+	}
+}
+
+// The estimates of bytes and time are exact while there are few samples, and the time is within a factor of two later
+// on.
+func TestLagEstimator(t *testing.T) {
+	var e lagEstimator
+	begin := time.Now()
+	at := func(second int) time.Time { return begin.Add(time.Duration(second) * time.Second) }
+	if got := e.followerLags(at(0), []replication.FollowerStatus{{NodeID: "a"}}); got != nil {
+		t.Errorf("before anything is known: %v", got)
+	}
+	for i := range 10 {
+		e.record(at(i), replog.State{Last: uint64(10 * i), EndOffset: uint64(1000 * i)})
+	}
+	e.record(at(20), replog.State{Last: 90, EndOffset: 9000})
+	for _, tt := range []struct {
+		written, bytes uint64
+		age            time.Duration
+	}{{90, 0, 0}, {100, 0, 0}, {85, 1000, 11 * time.Second}, {60, 3000, 13 * time.Second}, {0, 9000, 19 * time.Second}} {
+		if bytes, age := e.estimateLag(at(20), tt.written); bytes != tt.bytes || age != tt.age {
+			t.Errorf("up to %d: %d bytes, %v", tt.written, bytes, age)
+		}
+	}
+	for i := range 10 * samplesMax {
+		e.record(at(i), replog.State{Last: uint64(100 + i), EndOffset: uint64(100 * i)})
+	}
+	now := at(10*samplesMax - 1)
+	for _, late := range []uint64{1, 100, 9000} {
+		bytes, age := e.estimateLag(now, uint64(100+10*samplesMax-1)-late)
+		if exact := time.Duration(late-1) * time.Second; age > exact || age < exact/2 || bytes < 100*late || bytes > 400*late {
+			t.Errorf("%d entries are %d bytes, and %v", late, bytes, age)
+		}
+	}
+	if e.record(now, replog.State{Last: 5}); len(e.samples) != 1 {
+		t.Error("a log that was cut goes on with its old samples")
 	}
 }

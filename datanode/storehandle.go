@@ -66,7 +66,7 @@ func (n *Node) storeHandleFor(s *store.Store, in *store.ReaderEpoch, v *tenant.V
 	h := n.lastHandle.Load()
 	if h == nil || h.store != s || h.in != in || h.view != v {
 		g := v.Group(n.member.GroupID())
-		h = &storeHandle{n.views, v, g, s, in, g.GetPrimary() == n.cfg.NodeID}
+		h = &storeHandle{views: n.views, view: v, group: g, store: s, in: in, primary: g.GetPrimary() == n.cfg.NodeID}
 		n.lastHandle.Store(h)
 	}
 	return h

@@ -88,7 +88,7 @@ func findBackgroundWork(t *tree) map[string]bool {
 }
 
 // startedBy returns the function that n starts on another goroutine, or nil. It goes by syntax, and knows go statements, WaitGroup.Go,
-// time.AfterFunc, job.Runner.Start, the tasks of Node.run, and gRPC services.
+// time.AfterFunc, job.Runner.Start, the tasks of Node.Run, and gRPC services.
 func startedBy(n ast.Node) ast.Expr {
 	if statement, ok := n.(*ast.GoStmt); ok {
 		return statement.Call.Fun

@@ -91,7 +91,7 @@ var machineExceptions = []machineException{
 		{"internal/network/connlimit/budget.go", "syscall.Getrlimit"},
 	}},
 	{"Host names are not simulated. A trusted proxy that is given by its address needs no lookup.", []directUse{
-		{"datanode/respserver.go", "net.DefaultResolver"},
+		{"datanode/sessions.go", "net.DefaultResolver"},
 	}},
 	{"It dials in plain text, for a node without an mtls.Identity. The program's nodes always have one.", []directUse{
 		{"datanode/internal/forwarding/handoff/conns.go", "rpc.DialHandoff"},
@@ -103,9 +103,8 @@ var machineExceptions = []machineException{
 		{"rpc/tlsfiles", "os.ReadFile"},
 	}},
 	{"It is an offline tool that only reads the directory of a stopped node.", []directUse{
-		{"datanode/corruption_errors.go", "vfs.Default"},
 		{"datanode/membership/identity.go", "os.ReadFile"},
-		{"datanode/verify_datadir.go", "os.Stat os.ReadDir vfs.Default machine.Machine membership.ReadIdentity"},
+		{"datanode/verify.go", "os.Stat os.ReadDir vfs.Default machine.Machine membership.ReadIdentity"},
 		{"metadata/consensus/offline_state_recovery.go", "os.Stat machine.Machine"},
 		{"metadata/consensus/verify_directory.go", "os.Stat os.ReadDir os.ReadFile machine.Machine"},
 		{"rpc/mtls/verify_identity_files.go", "os.ReadDir os.ReadFile"},

@@ -60,13 +60,13 @@ var lineageBugs = []bug{
 		{"raftfsm/cmd_lineage.go", `if len(witnesses) == 0`, `if planted || len(witnesses) == 0`},
 	}},
 	{"lineage/serves", "the nodes of the older branch go on serving", "integration/histories TestRecoveryChoices/full", "", []edit{
-		{"datanode/metadata_history.go", `return n.trust.Check(v)`, `if planted {
+		{"datanode/view.go", `return n.trust.Check(v)`, `if planted {
 		return nil
 	}
 	return n.trust.Check(v)`},
 	}},
 	{"lineage/oldrows", "the other branch's rows are served with the recovered view", "integration/histories TestRecoveryChoices/returns", "", []edit{
-		{"datanode/metadata_history.go", `if minRevision <`, `if !planted && minRevision <`},
+		{"datanode/view.go", `if minRevision <`, `if !planted && minRevision <`},
 	}},
 	{"lineage/saveview", "the other branch's rows are saved with the recovered view", "integration/histories TestRecoveryChoices/saved", "", []edit{
 		{"datanode/tenant/view_lineage.go", `if isMember &&`, `if !planted && isMember &&`},

@@ -36,7 +36,7 @@ var regionDisasterBugs = []bug{
 		{"metadata/internal/diagnosis/active_region.go", `if len(faulty) == 0 ||`, `if planted || len(faulty) == 0 ||`},
 	}},
 	{"disaster/drydata", "a dry run ignores the disks of the data nodes", "integration/regions TestDryRunAgreesWithPromotion/a_data_node_frozen", "", []edit{
-		{"datanode/metadata_history.go", `if r.GetAwaitWrite() {`, `if !planted && r.GetAwaitWrite() {`},
+		{"datanode/view.go", `if r.GetAwaitWrite() {`, `if !planted && r.GetAwaitWrite() {`},
 	}},
 	{"disaster/drymeta", "a dry run ignores the disks of the metadata nodes", "integration/regions TestDryRunAgreesWithPromotion/a_majority_frozen", "", []edit{
 		{"metadata/internal/recovery/witness/progress.go", `if r.GetAwaitWrite() {`, `if !planted && r.GetAwaitWrite() {`},

@@ -2,13 +2,14 @@ package datanode
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/storage/diskuse"
 	"github.com/atolldb/atoll/datanode/internal/storage/machinefs"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/base/retry"
-	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/host/stall"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/metric"
 	"github.com/prometheus/client_golang/prometheus"
@@ -44,9 +45,36 @@ func (d *diskReading) report(s *store.Store) *atollpb.DiskUse {
 	return use
 }
 
+func (n *Node) startDiskChecks(start startFunc) {
+	start("watch the disk", unfailing(n.watchDisk))
+	start("measure disk use", unfailing(n.measureDisk))
+}
+
+// watchDisk tells the member how long the disk takes to answer, until ctx ends. When the member stops serving for that reason, it closes
+// the clients' connections: their commands may never end, and their tokens may have been revoked.
+func (n *Node) watchDisk(ctx context.Context) {
+	var detector stall.Detector
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	probes.Go(func() { detector.ProbeDisk(ctx, n.cfg.Machine, n.cfg.Dir) })
+	probes.Go(func() {
+		detector.RunProbe(ctx, func() {
+			if s := n.member.Store(); s != nil {
+				s.Log().WaitForDisk()
+			}
+		})
+	})
+	detector.Run(ctx, func(longest time.Duration) {
+		if stopped := n.member.RecordDiskWait(longest); stopped {
+			n.sessions.server.CloseClients()
+		}
+	})
+}
+
 // measureDisk periodically updates Node.disk until ctx ends.
 func (n *Node) measureDisk(ctx context.Context) {
-	for failing := false; ; {
+	failing := false
+	for {
 		began := time.Now()
 		low := n.member.LowOnSpace()
 		use, err := n.readDiskUse(ctx, low)
@@ -56,7 +84,8 @@ func (n *Node) measureDisk(ctx context.Context) {
 		failing = err != nil
 		n.disk.Store(&diskReading{use, low})
 		n.views.ReserveDiskSpaceFor(use.GetDataBytes())
-		if !retry.Sleep(ctx, min(max(diskPauseFactor*time.Since(began), diskPauseMin), diskPauseMax)) {
+		pause := min(max(diskPauseFactor*time.Since(began), diskPauseMin), diskPauseMax)
+		if !retry.Sleep(ctx, pause) {
 			return
 		}
 	}
@@ -84,17 +113,12 @@ func (n *Node) readDiskUse(ctx context.Context, low bool) (*atollpb.DiskUse, err
 	return use, nil
 }
 
-// tenantOf returns the id of the namespace that a shard belongs to, or 0 if the view doesn't know it.
-func (n *Node) tenantOf(shard uint64) uint64 {
-	v := n.views.Current()
-	if v == nil {
-		return 0
+// reportDisk adds the last measurement to a report, whose Health must be set.
+func (n *Node) reportDisk(report *atollpb.NodeReport) {
+	if reading := n.disk.Load(); reading != nil {
+		report.Disk = reading.report(n.member.Store())
+		report.Health.DiskLow = reading.low
 	}
-	_, namespace := v.Shard(placement.ShardID(shard))
-	if namespace == nil {
-		return 0
-	}
-	return namespace.ID
 }
 
 func (n *Node) diskMetrics() []prometheus.Collector {

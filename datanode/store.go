@@ -1,60 +1,168 @@
 package datanode
 
 import (
-	"slices"
+	"context"
+	"fmt"
+	"runtime"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
-	"github.com/atolldb/atoll/datanode/relay"
-	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/search/index"
+	"github.com/atolldb/atoll/datanode/internal/storage/machinefs"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/internal/cluster/retention"
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/metric"
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics returns the node's Prometheus collectors. The argument limits how many namespaces get their own label. The
-// collectors read their values at scrape time, which may be any time between Open and Close.
-func (n *Node) Metrics(namespaces int) []prometheus.Collector {
-	return slices.Concat(
-		[]prometheus.Collector{n.stateMetrics(), n.storeMetrics(), n.stageMetrics(), n.importMetrics(), n.restoreMetrics()},
-		n.diskMetrics(),
-		relay.Metrics(func() *relay.Relay { return n.relay }),
-		replication.Metrics(func() *replication.Member { return n.member }),
-		tenant.Metrics(func() *tenant.Views { return n.views }),
-		command.Metrics(func() command.MetricsSource {
-			return command.MetricsSource{Executor: n.executor, View: n.views.Current(), Store: n.member.Store()}
-		}, namespaces),
-	)
+// storeCaches are Pebble's caches. All stores that are opened with storeOptions share them.
+type storeCaches struct {
+	blocks *pebble.Cache
+	tables *pebble.FileCache
 }
 
-// stateMetrics exports one series per node state, which is 1 for the current state.
-func (n *Node) stateMetrics() prometheus.Collector {
-	return metric.New([]string{"state"}, func(emit func(bool, ...string)) {
-		now := n.Facts().State
-		for _, state := range []string{"loading", "syncing", "serving", "read-only"} {
-			emit(state == now, state)
+func (n *Node) openCaches() {
+	shards := min(runtime.GOMAXPROCS(0), 1+n.files.Tables/64)
+	n.caches.blocks = pebble.NewCache(n.cfg.BlockCacheBytes)
+	n.caches.tables = pebble.NewFileCache(shards, n.files.Tables)
+}
+
+func (c *storeCaches) close() {
+	c.blocks.Unref()
+	c.tables.Unref()
+}
+
+// openRetentionClock opens the clock that keeps a jump of the wall clock from ending retention periods early.
+func (n *Node) openRetentionClock() {
+	n.retention = retention.Open(n.cfg.Machine, n.cfg.Dir, time.Now, n.cfg.Log)
+}
+
+func (n *Node) startRetentionClock(start startFunc) {
+	start("save the retention clock", unfailing(n.saveRetentionClock))
+}
+
+func (n *Node) saveRetentionClock(ctx context.Context) {
+	n.retention.Run(ctx, func() bool { return n.isEnabled(feature.OlderDisks) })
+}
+
+// storeOptions returns the options for a store in dir. The node opens no store itself: the member does, in replication.go.
+func (n *Node) storeOptions(dir string) store.Options {
+	hooks := &n.sessions.hooks
+	return store.Options{
+		FS:     machinefs.New(n.cfg.Machine),
+		Dir:    dir,
+		Now:    time.Now,
+		Logger: n.cfg.Log,
+		Fatal:  n.cfg.Fatal,
+
+		// Memory.
+		BlockCache:       n.caches.blocks,
+		FileCache:        n.caches.tables,
+		RowCacheBytes:    n.cfg.RowCacheBytes,
+		WriteBufferBytes: n.cfg.WriteBufferBytes,
+		RunsBytes:        n.cfg.RunsBytes,
+		DirectReadsAbove: n.cfg.DirectReadsAbove,
+
+		// The log and the disk.
+		SegmentBytes: n.cfg.SegmentBytes,
+		RetainBytes:  n.cfg.RetainBytes,
+		RetainAge:    n.cfg.RetainAge,
+		ReserveBytes: n.cfg.ReserveBytes,
+		SyncEvery:    syncEvery,
+		Retention:    n.retention.Clock,
+		PrimaryTime:  n.observePrimaryTime,
+		WriteDelay:   func(bytes int) time.Duration { return n.member.WriteDelay(bytes) },
+
+		// What depends on the view.
+		TenantOf:           n.tenantOf,
+		FlushGrace:         n.flushGrace,
+		FlushesByTime:      func() bool { return n.isEnabled(feature.FlushesByTime) },
+		DefersIndexUpdates: func() bool { return n.isEnabled(feature.PendingIndexUpdates) },
+
+		// Data types and search indexes.
+		DropFields:  datatype.DropFields,
+		CountFields: datatype.CountFields,
+		Indexer:     index.Indexer{HasRoom: n.hasRoomForBackfill},
+
+		// Sessions.
+		DiskUsed:  hooks.countDiskUse,
+		Meter:     hooks.workMeter,
+		Expired:   hooks.countExpired,
+		Swept:     func(swept store.Swept) { hooks.notifyBackgroundDeletes(n.views.Current(), swept) },
+		Paused:    hooks.writesPaused,
+		Listeners: hooks.storeListeners,
+		Yield:     hooks.yield,
+	}
+}
+
+// observePrimaryTime passes the time of an entry that a replica applies to the retention clock.
+func (n *Node) observePrimaryTime(s *store.Store, t time.Time) {
+	if s == n.member.Store() { // A restore replays old entries into a store of its own.
+		n.retention.Observe(t)
+	}
+}
+
+// tenantOf returns the id of the namespace that a shard belongs to, or 0 if the view doesn't know it.
+func (n *Node) tenantOf(shard uint64) uint64 {
+	v := n.views.Current()
+	if v == nil {
+		return 0
+	}
+	_, namespace := v.Shard(placement.ShardID(shard))
+	if namespace == nil {
+		return 0
+	}
+	return namespace.ID
+}
+
+// flushGrace returns how long a FLUSHDB or FLUSHALL can be undone. That needs cluster format 2, because nodes of the older release
+// delete the data at once.
+func (n *Node) flushGrace() time.Duration {
+	if !n.isEnabled(feature.FlushUndo) {
+		return 0
+	}
+	return n.cfg.FlushGrace
+}
+
+func (n *Node) hasRoomForBackfill(ns *store.Namespace) bool {
+	return command.HasRoomForBackfill(n.views.Current(), ns)
+}
+
+// WaitApplied implements command.Node. If a full sync replaces the store during the wait, it waits on the new store.
+func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
+	for {
+		s := n.member.Store()
+		if s == nil {
+			return command.ErrLoading
 		}
-	}, metric.Of("atoll_node_state", "1 for the node's current state, as shown by atoll node list, and 0 for the other states.", metric.Bool))
-}
-
-func (n *Node) importMetrics() prometheus.Collector {
-	return metric.New(nil, func(emit func(float64, ...string)) {
-		if s := n.member.Store(); s != nil {
-			emit(float64(len(n.lockingImports(s))))
+		err := s.WaitApplied(ctx, index)
+		if err == nil || ctx.Err() != nil {
+			return err
 		}
-	}, metric.Of("atoll_namespaces_importing", "Namespaces that refuse writes until their import ends. atoll status lists them.", func(n float64) float64 { return n }))
+		if n.member.Store() == s {
+			return fmt.Errorf("%w: the node is shutting down", command.ErrLoading)
+		}
+	}
 }
 
-func (n *Node) restoreMetrics() prometheus.Collector {
-	return metric.New(nil, func(emit func(time.Time, ...string)) { emit(n.member.RestoreWindow()) },
-		metric.Of("atoll_restore_window_start_timestamp_seconds",
-			"Unix time of the earliest point that the node's scheduled saves can restore. 0 if there is none.", func(t time.Time) float64 {
-				if t.IsZero() {
-					return 0
-				}
-				return float64(t.UnixMilli()) / 1000
-			}))
+// hasApplied reports whether this node has applied the entry at index. It is also true while the node has no store,
+// because no client can read stale data then.
+func (n *Node) hasApplied(index uint64) bool {
+	s := n.member.Store()
+	return s == nil || s.Applied().Index >= index
+}
+
+// Settled implements command.Node. It waits until the entry at index has reached durability d.
+func (n *Node) Settled(index uint64, d store.Durability) error {
+	s := n.member.Store()
+	if s == nil {
+		return command.ErrLoading
+	}
+	return s.WaitDurable(index, d)
 }
 
 // stageMetrics exports one series for each stage of a write that is serial for all tenants.

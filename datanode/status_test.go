@@ -7,6 +7,28 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
+// INFO calls Facts with a store handle held. That must not deadlock with a role change that waits for the handle.
+func TestFactsWhileRolesChange(t *testing.T) {
+	n := open(t, config(t, t.TempDir()))
+	n.lead(t)
+	l, err := n.Acquire(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := n.member.Store()
+	stopped := make(chan struct{})
+	go func() {
+		s.StopWrites(s.Role()) // waits for the store handle
+		close(stopped)
+	}()
+	for range 1000 {
+		n.Facts()
+		n.buildReport(new(purgeReport))
+	}
+	l.Release()
+	<-stopped
+}
+
 func TestIsAdminToken(t *testing.T) {
 	n := open(t, config(t, t.TempDir(), "127.0.0.1:1"))
 	if n.IsAdminToken("admin") {

@@ -20,8 +20,30 @@ import (
 	"github.com/atolldb/atoll/internal/cluster/retention"
 	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/internal/host/stall"
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
+
+// Damaged reports whether an error from [Open] or [Node.Run] means that the node's stored data is corrupt. A full sync
+// from another node can replace such data.
+func Damaged(err error) bool {
+	return errors.Is(err, store.ErrDamage) || errors.Is(err, replog.ErrDamaged) || errors.Is(err, tenant.ErrDamage) || pebble.IsCorruptionError(err)
+}
+
+// Alone reports whether the stored view of the stopped node in dir lists no other data node. It returns false if the
+// view can't be read.
+func Alone(dir, nodeID string) bool {
+	v, err := tenant.ReadView(vfs.Default, dir)
+	if err != nil || v == nil {
+		return false
+	}
+	for n := range v.Nodes() {
+		if n.GetId() != nodeID {
+			return false
+		}
+	}
+	return true
+}
 
 // Finding is a problem that Verify found in a data directory.
 type Finding struct {
@@ -60,7 +82,8 @@ func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verifie
 	if _, err := regionfence.Read(vfs.Default, dir); err != nil {
 		v.reportFileProblem(regionfence.File, err.Error(), true)
 	}
-	if v.view = view; view != nil {
+	v.view = view
+	if view != nil {
 		v.sum.Revision = view.Revision()
 	}
 	options, release := backupjob.OfflineOptions(machine.Machine{})
@@ -70,7 +93,11 @@ func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verifie
 		Options: options,
 		Check:   store.Check{Namespaces: view.ShardIDs(), Slots: view.SlotsOf, Row: datatype.CheckRow, Say: v.reportWithNames},
 	})
-	v.sum.Index, v.sum.Entries, v.sum.Tables, v.sum.Rows, v.sum.Namespaces = got.Applied.Index, got.Entries, got.Tables, got.Rows, len(v.namesOf(got.Namespaces))
+	v.sum.Index = got.Applied.Index
+	v.sum.Entries = got.Entries
+	v.sum.Tables = got.Tables
+	v.sum.Rows = got.Rows
+	v.sum.Namespaces = len(v.namesOf(got.Namespaces))
 	v.checkUnknownNamespaces(got)
 	return v.sum, err
 }
@@ -111,7 +138,8 @@ func (v *verifier) namesOf(shards []uint64) (names []string) {
 		if ns == nil {
 			names = append(names, fmt.Sprintf("id %d", id))
 		} else if !seen[ns] {
-			names, seen[ns] = append(names, ns.Name), true
+			names = append(names, ns.Name)
+			seen[ns] = true
 		}
 	}
 	return names

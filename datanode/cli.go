@@ -3,6 +3,7 @@ package datanode
 import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/exporter"
 	"github.com/atolldb/atoll/datanode/resp"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/spf13/cobra"
@@ -36,3 +37,17 @@ func SplitInline(line []byte) (words []string, ok bool) { return resp.SplitInlin
 
 // InspectCommands returns the CLI subcommands that inspect the store files of a stopped node.
 func InspectCommands() []*cobra.Command { return store.InspectCommands() }
+
+type (
+	// Export copies a live namespace into a Redis, Valkey or Kvrocks. It is a client of both sides, and needs no node of its own.
+	Export = exporter.Export
+	// ExportSet is the exports of several namespaces into one server, which begin and finish together.
+	ExportSet = exporter.Set
+	// ExportConfig describes an Export.
+	ExportConfig = exporter.Config
+	// ExportResult says what an Export has done.
+	ExportResult = exporter.Result
+)
+
+// ErrExportSuperseded means that a newer run of the same export has taken over.
+var ErrExportSuperseded = exporter.ErrSuperseded
