@@ -93,7 +93,7 @@ func TestRulesCanFail(t *testing.T) {
 		{"import directions", "datanode/membership/a.go", ours("membership", "datanode/replication"), "may not import datanode/replication"},
 		{"import directions", "datanode/relay/a.go", ours("relay", "datanode/command"), "may not import datanode/command"},
 		{"import directions", "datanode/resp/a.go", ours("resp", "datanode/replication"), "may not import datanode/replication"},
-		{"import directions", "datanode/resp/a.go", ours("resp", "datanode/store"), ""},
+		{"import directions", "datanode/resp/a.go", ours("resp", "datanode/command"), ""},
 		{"import directions", "datanode/extra/a.go", file("extra", ""), "no place for a package in datanode/extra"},
 		{"import directions", "cmd/atoll/a.go", ours("main", "datanode/store"), "cmd/atoll may not import datanode/store"},
 		{"import directions", "cmd/atoll/a.go", ours("main", "datanode"), ""},
