@@ -17,5 +17,7 @@
 //
 // Anything that doesn't arrive unchanged is noted in the Target, which stores the counts with the position. See Report.
 //
+// Live.Verify compares the result with the source. Package verify explains how.
+//
 // Start reading at Target.
 package importer

@@ -33,17 +33,21 @@ func differences(t *testing.T, source, m *move, keys ...string) map[string]strin
 	c := comparison{ctx: t.Context(), seed: maphash.MakeSeed()}
 	defer c.close()
 	var err error
-	if c.source, err = c.connect(source.node.dial); err == nil {
+	if c.source, err = c.connect(source.node.dial, "the source"); err == nil {
 		err = c.connectShards(m.node.target("s"))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	found, err := c.findDifferences(keys)
+	found, err := c.CompareKeys(t.Context(), keys)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return found
+	texts := map[string]string{}
+	for key, d := range found.Differences {
+		texts[key] = describe(d)
+	}
+	return texts
 }
 
 // recordedWrites returns the commands that made testdata/series.rdb, and its keys.

@@ -9,10 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/timeseries"
-	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/datanode/internal/verify"
 )
 
 // Difference is a key or a function library that isn't the same at the source and in a namespace.
@@ -31,14 +29,6 @@ type Verified struct {
 	LibrariesSkipped bool
 }
 
-const (
-	verifyKeys     = 500     // compared at a time
-	verifyAgain    = 3       // The number of rechecks of a difference, since writes may be in flight.
-	verifySuspects = 100_000 // The most keys that are collected for one recheck, so that they share its delay.
-	// verifySlack is how much two expiries may differ if the source only supports relative ones (PTTL).
-	verifySlack = 5 * time.Second
-)
-
 // Verify reads every key from both the source and the namespace, and calls tell for each key that differs in type,
 // value, expiry, field expiries or consumer groups. It compares function libraries too. Verify changes nothing, and may
 // run concurrently with the import.
@@ -48,7 +38,7 @@ func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, err
 	l.progress.comparing.Store(true)
 	defer l.progress.comparing.Store(false)
 	var err error
-	if c.source, err = c.connect(l.Source.Dial); err != nil {
+	if c.source, err = c.connect(l.Source.Dial, "the source"); err != nil {
 		return c.sum, fmt.Errorf("the source: %w", err)
 	}
 	info, err := infoOf(ctx, c.source.conn)
@@ -56,7 +46,7 @@ func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, err
 		return c.sum, fmt.Errorf("the source: %w", err)
 	}
 	l.recordSourceKeyCount(info)
-	clustered, err := InCluster(ctx, c.source.conn, info)
+	c.clustered, err = InCluster(ctx, c.source.conn, info)
 	if err != nil {
 		return c.sum, err
 	}
@@ -73,7 +63,7 @@ func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, err
 		if err := c.compareLibraries(); err != nil {
 			return c.sum, err
 		}
-		if clustered {
+		if c.clustered {
 			err = c.compareSourceShards()
 			return c.sum, err
 		}
@@ -84,7 +74,7 @@ func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, err
 	return c.sum, nil
 }
 
-// comparison is the state of one Verify.
+// comparison is the state of one Verify. It is the verify.Database of the databases that its connections have selected.
 type comparison struct {
 	*Live
 	ctx     context.Context
@@ -95,6 +85,8 @@ type comparison struct {
 	at      Difference // The database and namespace that are being compared.
 	tell    func(Difference)
 	sum     Verified
+	// clustered means that source is one shard of a Redis Cluster.
+	clustered bool
 }
 
 // shardInspector reads one shard of the namespace.
@@ -108,7 +100,7 @@ func (c *comparison) connectShards(t *Target) error {
 	c.targets = make([]shardInspector, len(shards))
 	for i := 0; i < len(shards) && err == nil; i++ {
 		c.targets[i].Shard = shards[i]
-		c.targets[i].inspector, err = c.connect(shards[i].Dial)
+		c.targets[i].inspector, err = c.connect(shards[i].Dial, "the namespace")
 	}
 	return err
 }
@@ -128,13 +120,13 @@ func (c *comparison) countTargetKeys() (map[int]int64, error) {
 	return sum, nil
 }
 
-func (c *comparison) connect(dial func(context.Context) (*Conn, error)) (*inspector, error) {
+func (c *comparison) connect(dial func(context.Context) (*Conn, error), name string) (*inspector, error) {
 	conn, err := dial(c.ctx)
 	if err != nil {
 		return nil, err
 	}
 	c.conns = append(c.conns, conn)
-	return newInspector(c.ctx, conn, c.seed)
+	return newInspector(c.ctx, conn, name, c.seed)
 }
 
 func (c *comparison) close() {
@@ -154,6 +146,23 @@ const (
 	differsValue   = "it is missing or different in %s"
 	differsOptions = "%s has different options, labels or compaction rules"
 )
+
+// describe returns Difference.What for a key.
+func describe(d verify.Difference) string {
+	switch d.Kind {
+	case verify.KeyExtra:
+		return differsExtra
+	case verify.GroupsDiffer:
+		return "%s has different consumer groups, different pending entries or a different last id"
+	case verify.ExpiriesDiffer:
+		return "%s has a different expiry"
+	case verify.FieldExpiriesDiffer:
+		return "%s has different field expiries"
+	case verify.OptionsDiffer:
+		return differsOptions
+	}
+	return differsValue
+}
 
 func (c *comparison) compareLibraries() error {
 	want, err := ListLibraries(c.ctx, c.source.conn)
@@ -220,13 +229,7 @@ func (c *comparison) compareDatabase(from, to int) error {
 	if err != nil {
 		return fmt.Errorf("select database %d of the source: %w", from, err)
 	}
-	err = c.scanKeys(c.source, c.findDifferences)
-	for _, target := range c.targets {
-		if err == nil {
-			err = c.scanKeys(target.inspector, func(keys []string) (map[string]string, error) { return c.findExtraKeys(target, keys) })
-		}
-	}
-	return err
+	return c.compareSelected()
 }
 
 // compareSourceShards compares the keys of each Redis Cluster shard with the namespace. Keys that exist only in the namespace
@@ -238,10 +241,10 @@ func (c *comparison) compareSourceShards() error {
 	}
 	c.progress.keys.Store(0) // The recorded total covered only one shard.
 	for _, a := range primaries {
-		if c.source, err = c.connect(a.Dial); err != nil {
+		if c.source, err = c.connect(a.Dial, "the source"); err != nil {
 			return err
 		}
-		if err := c.scanKeys(c.source, c.findDifferences); err != nil {
+		if err := c.compareSelected(); err != nil {
 			return err
 		}
 	}
@@ -257,14 +260,60 @@ func (c *comparison) compareSourceShards() error {
 	return err
 }
 
-// A check returns the differences among some keys: for each key, the text of Difference.What.
-type check func(keys []string) (map[string]string, error)
+// compareSelected compares the databases that the connections have selected.
+func (c *comparison) compareSelected() error {
+	run := verify.Comparison{
+		Database: c,
+		Count: func(keys int64) {
+			c.sum.Keys += keys
+			c.progress.compared.Store(c.sum.Keys)
+		},
+		Report: func(key string, d verify.Difference) { c.reportDifference(key, describe(d), false) },
+	}
+	return run.Run(c.ctx)
+}
 
-// scanKeys scans all keys of the source or the target, and runs check on them.
-func (c *comparison) scanKeys(side *inspector, check check) error {
-	suspects := make(map[string]string)
-	for cursor, first := "0", true; first || cursor != "0"; first = false {
-		v, err := side.conn.Do(c.ctx, "SCAN", cursor, "COUNT", strconv.Itoa(verifyKeys))
+func (c *comparison) ScanSource(ctx context.Context, visit func(keys []string) error) error {
+	return scanKeys(ctx, c.source.conn, visit)
+}
+
+func (c *comparison) ScanCopy(ctx context.Context, visit func(keys []string) error) error {
+	if c.clustered { // The namespace also has the keys of the other shards. See compareSourceShards.
+		return nil
+	}
+	for _, target := range c.targets {
+		if err := scanKeys(ctx, target.conn, visit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *comparison) AbsentFromSource(ctx context.Context, keys []string) ([]string, error) {
+	absent, err := c.source.absent(ctx, keys)
+	if err != nil {
+		return nil, fmt.Errorf("read the source: %w", err)
+	}
+	return absent, nil
+}
+
+func (c *comparison) CompareKeys(ctx context.Context, keys []string) (verify.Findings, error) {
+	found := verify.Findings{Differences: map[string]verify.Difference{}}
+	tolerance := verify.Tolerance{RelativeExpiries: !c.source.expireTime, DefaultPolicy: true}
+	for _, target := range c.targets {
+		differences, err := diffKeys(ctx, c.source, target.inspector, target.OwnKeys(keys), tolerance)
+		if err != nil {
+			return found, err
+		}
+		maps.Copy(found.Differences, differences)
+	}
+	return found, nil
+}
+
+// scanKeys calls visit with pages of the application's keys.
+func scanKeys(ctx context.Context, c *Conn, visit func(keys []string) error) error {
+	for cursor := "0"; ; {
+		v, err := c.Do(ctx, "SCAN", cursor, "COUNT", strconv.Itoa(verify.PageKeys))
 		if err != nil {
 			return err
 		}
@@ -273,107 +322,14 @@ func (c *comparison) scanKeys(side *inspector, check check) error {
 			return errors.New("the reply to SCAN has no cursor")
 		}
 		var keys []string
-		for _, k := range listOf(page[1]) {
-			if !IsExportKey(textOf(k)) {
-				keys = append(keys, string(textOf(k)))
+		for _, key := range listOf(page[1]) {
+			if !IsExportKey(textOf(key)) {
+				keys = append(keys, string(textOf(key)))
 			}
 		}
-		if side == c.source {
-			c.sum.Keys += int64(len(keys))
-			c.progress.compared.Store(c.sum.Keys)
-		}
-		found, err := check(keys)
-		if err != nil {
+		cursor = string(textOf(page[0]))
+		if err := visit(keys); err != nil || cursor == "0" {
 			return err
 		}
-		maps.Copy(suspects, found)
-		if cursor = string(textOf(page[0])); cursor == "0" || len(suspects) > verifySuspects {
-			if err := c.recheck(suspects, check); err != nil {
-				return err
-			}
-			clear(suspects)
-		}
 	}
-	return nil
-}
-
-// recheck rechecks keys that differed, and reports the keys that differ in every recheck.
-func (c *comparison) recheck(suspects map[string]string, check check) error {
-	for try := 0; try < verifyAgain && len(suspects) > 0; try++ {
-		if !retry.Sleep(c.ctx, time.Second) {
-			return context.Cause(c.ctx)
-		}
-		still := make(map[string]string)
-		for keys := range slices.Chunk(slices.Collect(maps.Keys(suspects)), verifyKeys) {
-			found, err := check(keys)
-			if err != nil {
-				return err
-			}
-			maps.Copy(still, found)
-		}
-		suspects = still
-	}
-	for _, key := range slices.Sorted(maps.Keys(suspects)) {
-		c.reportDifference(key, suspects[key], false)
-	}
-	return nil
-}
-
-// findDifferences compares keys of the source with the namespace, and returns the differences.
-func (c *comparison) findDifferences(keys []string) (map[string]string, error) {
-	want, err := c.source.digestKeys(c.ctx, keys)
-	if err != nil {
-		return nil, fmt.Errorf("read the source: %w", err)
-	}
-	got := make(map[string]content, len(keys))
-	for _, target := range c.targets {
-		own := target.OwnKeys(keys)
-		contents, err := target.digestKeys(c.ctx, own)
-		if err != nil {
-			return nil, fmt.Errorf("read the namespace: %w", err)
-		}
-		for i, key := range own {
-			got[key] = contents[i]
-		}
-	}
-	slackMS := int64(0)
-	if !c.source.expireTime {
-		slackMS = verifySlack.Milliseconds()
-	}
-	found := make(map[string]string)
-	for i, key := range keys {
-		switch a, b := want[i], got[key]; {
-		case a.kind != b.kind || a.value != b.value:
-			found[key] = differsValue
-		case a.options != b.options || a.policy != timeseries.NoPolicy && a.policy != b.policy:
-			found[key] = differsOptions
-		case a.groups != b.groups:
-			found[key] = "%s has different consumer groups, different pending entries or a different last id"
-		case max(a.expireMS-b.expireMS, b.expireMS-a.expireMS) > slackMS:
-			found[key] = "%s has a different expiry"
-		case a.fieldTimes != b.fieldTimes:
-			found[key] = "%s has different field expiries"
-		}
-	}
-	return found, nil
-}
-
-// findExtraKeys returns the namespace's keys that the source lacks. Keys that exist on both sides were already compared.
-func (c *comparison) findExtraKeys(target shardInspector, keys []string) (map[string]string, error) {
-	found := make(map[string]string)
-	for _, key := range keys {
-		c.source.queueRequest(func(atSource any) {
-			if atSource == "none" {
-				target.queueRequest(func(here any) {
-					if here != "none" {
-						found[key] = differsExtra
-					}
-				}, "TYPE", key)
-			}
-		}, "TYPE", key)
-	}
-	if err := c.source.sendQueued(c.ctx); err != nil {
-		return nil, fmt.Errorf("read the source: %w", err)
-	}
-	return found, target.sendQueued(c.ctx)
 }

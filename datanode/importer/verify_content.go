@@ -10,26 +10,15 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/timeseries"
+	"github.com/atolldb/atoll/datanode/internal/verify"
 	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
-// content is a fingerprint of a key's value. DUMP payloads can't be compared, because their encodings differ between
-// versions.
-type content struct {
-	kind       string
-	value      uint64 // digest of the string or the elements
-	groups     uint64 // digest of a stream's last id, consumer groups and pending entries
-	fieldTimes uint64 // digest of the expiries of a hash's fields
-	expireMS   int64  // Unix milliseconds; 0: never
-
-	options uint64            // digest of a time series' labels, rules and options other than policy
-	policy  timeseries.Policy // NoPolicy if the series follows the server's default
-}
-
-// inspector reads the contents of keys from one server. It reads values in pages, since a server bounds the size of a reply, and pipelines the pages of many keys.
+// inspector reads the fingerprints of keys from one server. It reads values in pages, since a server bounds the size of a reply, and
+// pipelines the pages of many keys.
 type inspector struct {
 	conn *Conn
+	name string // How errors refer to the server, such as "the source".
 	seed maphash.Seed
 	// Whether the server supports PEXPIRETIME (Redis 7.0) and hash field expiries (Redis 7.4).
 	expireTime, fieldTimes bool
@@ -45,12 +34,12 @@ type request struct {
 	large bool // The reply may have many MiB, so the request ends its pipeline.
 }
 
-func newInspector(ctx context.Context, c *Conn, seed maphash.Seed) (*inspector, error) {
+func newInspector(ctx context.Context, c *Conn, name string, seed maphash.Seed) (*inspector, error) {
 	_, err := c.Do(ctx, "PEXPIRETIME", "")
 	if _, answered := errors.AsType[ReplyError](err); err != nil && !answered {
 		return nil, err
 	}
-	in := &inspector{conn: c, seed: seed, expireTime: !isReply(err, "ERR", "NOPERM")}
+	in := &inspector{conn: c, name: name, seed: seed, expireTime: !isReply(err, "ERR", "NOPERM")}
 	// If the server then refuses HPEXPIRETIME, the comparison fails at the first hash.
 	in.fieldTimes, err = HasFieldExpiries(ctx, c)
 	return in, err
@@ -105,13 +94,26 @@ func (r request) handleReply(reply any, err error) error {
 	return nil
 }
 
-func (in *inspector) digestKeys(ctx context.Context, keys []string) ([]content, error) {
-	list := make([]content, len(keys))
+// absent returns the keys that don't exist.
+func (in *inspector) absent(ctx context.Context, keys []string) (absent []string, err error) {
+	for _, key := range keys {
+		in.queueRequest(func(name any) {
+			if name == "none" {
+				absent = append(absent, key)
+			}
+		}, "TYPE", key)
+	}
+	err = in.sendQueued(ctx)
+	return absent, err
+}
+
+func (in *inspector) digestKeys(ctx context.Context, keys []string) ([]verify.Fingerprint, error) {
+	list := make([]verify.Fingerprint, len(keys))
 	for i, key := range keys {
-		c := &list[i]
+		f := &list[i]
 		in.queueRequest(func(v any) {
-			c.kind, _ = v.(string)
-			in.readValue(c, key)
+			f.Type = fingerprintType(v)
+			in.readValue(f, key)
 		}, "TYPE", key)
 		command, base := "PEXPIRETIME", int64(0)
 		if !in.expireTime {
@@ -119,17 +121,28 @@ func (in *inspector) digestKeys(ctx context.Context, keys []string) ([]content, 
 		}
 		in.queueRequest(func(v any) {
 			if ms, _ := v.(int64); ms >= 0 {
-				c.expireMS = base + ms
+				f.ExpireMS = base + ms
 			}
 		}, command, key)
 	}
 	return list, in.sendQueued(ctx)
 }
 
+// fingerprintType converts a reply to TYPE.
+func fingerprintType(reply any) string {
+	switch reply {
+	case "none":
+		return ""
+	case "timeseries": // The name in Kvrocks.
+		return keytype.TimeSeries.Name()
+	}
+	return fmt.Sprint(reply)
+}
+
 // contentReaders has the functions that read values in pages, or bring them into a form that all servers share. The
 // other types are read by the commands in their keytype.Info.Verify.
-var contentReaders = [keytype.End]func(in *inspector, c *content, key string){
-	keytype.String: func(in *inspector, c *content, key string) { in.readString(c, key, 0) },
+var contentReaders = [keytype.End]func(in *inspector, f *verify.Fingerprint, key string){
+	keytype.String: func(in *inspector, f *verify.Fingerprint, key string) { in.readString(f, key, 0) },
 	keytype.List:   (*inspector).readAllOrdered,
 	keytype.ZSet:   (*inspector).readAllOrdered,
 	keytype.Set:    (*inspector).readAllUnordered,
@@ -143,25 +156,33 @@ var contentReaders = [keytype.End]func(in *inspector, c *content, key string){
 }
 
 // readValue reads the value at key. It reads nothing if Atoll doesn't have the type, since the types then differ already.
-func (in *inspector) readValue(c *content, key string) {
-	t := keytype.Named(c.kind)
+func (in *inspector) readValue(f *verify.Fingerprint, key string) {
+	t := keytype.Named(f.Type)
 	if read := contentReaders[t]; read != nil {
-		read(in, c, key)
+		read(in, f, key)
 	}
 	for _, command := range t.Info().Verify {
-		in.queueRequest(func(v any) { c.value = in.digest(c.value, v) }, slices.Concat(command[:1], []string{key}, command[1:])...)
+		in.queueRequest(func(v any) {
+			if t == keytype.SortedInt {
+				f.Value = in.digestAsSet(listOf(v))
+			} else {
+				f.Value = in.digest(f.Value, v)
+			}
+		}, slices.Concat(command[:1], []string{key}, command[1:])...)
 	}
 }
 
-func (in *inspector) readAllOrdered(c *content, key string) { in.readOrdered(c, key, 0, firstPage) }
-
-func (in *inspector) readAllUnordered(c *content, key string) {
-	in.readUnordered(c, key, "0", firstPage, make(map[uint64]bool))
+func (in *inspector) readAllOrdered(f *verify.Fingerprint, key string) {
+	in.readOrdered(f, key, 0, firstPage)
 }
 
-func (in *inspector) readStream(c *content, key string) {
-	in.readStreamEntries(c, key, "-", firstPage)
-	in.readGroups(c, key)
+func (in *inspector) readAllUnordered(f *verify.Fingerprint, key string) {
+	in.readUnordered(f, key, "0", firstPage, make(map[uint64]bool))
+}
+
+func (in *inspector) readStream(f *verify.Fingerprint, key string) {
+	in.readStreamEntries(f, key, "-", firstPage)
+	in.readGroups(f, key)
 }
 
 const (
@@ -208,19 +229,27 @@ func (in *inspector) digest(sum uint64, parts ...any) uint64 {
 	return sum
 }
 
-func (in *inspector) readString(c *content, key string, from int) {
+// digestAsSet returns the digest that readUnordered computes for a set of these members.
+func (in *inspector) digestAsSet(members []any) (sum uint64) {
+	for _, member := range members {
+		sum += in.digest(0, member)
+	}
+	return sum
+}
+
+func (in *inspector) readString(f *verify.Fingerprint, key string, from int) {
 	in.queueRequest(func(v any) {
-		c.value = in.digest(c.value, textOf(v)) // Kvrocks answers an empty range with a null.
+		f.Value = in.digest(f.Value, textOf(v)) // Kvrocks answers an empty range with a null.
 		if len(textOf(v)) == pageBytes {
-			in.readString(c, key, from+pageBytes)
+			in.readString(f, key, from+pageBytes)
 		}
 	}, "GETRANGE", key, strconv.Itoa(from), strconv.Itoa(from+pageBytes-1))
 }
 
 // readOrdered reads a list or a sorted set.
-func (in *inspector) readOrdered(c *content, key string, from, count int) {
+func (in *inspector) readOrdered(f *verify.Fingerprint, key string, from, count int) {
 	args, each := []string{"LRANGE", key, strconv.Itoa(from), strconv.Itoa(from + count - 1)}, 1
-	if c.kind == "zset" {
+	if f.Type == "zset" {
 		args, each = append(args, "WITHSCORES"), 2
 		args[0] = "ZRANGE"
 	}
@@ -230,18 +259,18 @@ func (in *inspector) readOrdered(c *content, key string, from, count int) {
 			if i%each == 1 { // versions print the same score with different digits
 				part, _ = strconv.ParseFloat(string(textOf(part)), 64)
 			}
-			c.value = in.digest(c.value, part)
+			f.Value = in.digest(f.Value, part)
 		}
 		if len(list) == count*each {
-			in.readOrdered(c, key, from+count, nextPage(count, v))
+			in.readOrdered(f, key, from+count, nextPage(count, v))
 		}
 	}, args...)
 }
 
 // readUnordered reads a set or a hash, whose elements come in any order, and possibly twice.
-func (in *inspector) readUnordered(c *content, key, cursor string, count int, seen map[uint64]bool) {
+func (in *inspector) readUnordered(f *verify.Fingerprint, key, cursor string, count int, seen map[uint64]bool) {
 	command, each := "SSCAN", 1
-	if c.kind == "hash" {
+	if f.Type == "hash" {
 		command, each = "HSCAN", 2
 	}
 	in.queueRequest(func(v any) {
@@ -253,34 +282,34 @@ func (in *inspector) readUnordered(c *content, key, cursor string, count int, se
 		for list := listOf(page[1]); len(list) >= each; list = list[each:] {
 			if h := in.digest(0, list[:each]...); !seen[h] {
 				seen[h] = true
-				c.value += h
+				f.Value += h
 				fields = append(fields, string(textOf(list[0])))
 			}
 		}
-		if c.kind == "hash" && in.fieldTimes && len(fields) > 0 {
-			in.readFieldExpiries(c, key, fields)
+		if f.Type == "hash" && in.fieldTimes && len(fields) > 0 {
+			in.readFieldExpiries(f, key, fields)
 		}
 		if next := string(textOf(page[0])); next != "0" {
-			in.readUnordered(c, key, next, nextPage(count, v), seen)
+			in.readUnordered(f, key, next, nextPage(count, v), seen)
 		}
 	}, command, key, cursor, "COUNT", strconv.Itoa(count))
 }
 
-func (in *inspector) readFieldExpiries(c *content, key string, fields []string) {
+func (in *inspector) readFieldExpiries(f *verify.Fingerprint, key string, fields []string) {
 	in.queueRequest(func(v any) {
 		for i, at := range listOf(v) {
 			if ms, _ := at.(int64); ms >= 0 && i < len(fields) {
-				c.fieldTimes += in.digest(0, fields[i], ms)
+				f.FieldExpiries += in.digest(0, fields[i], ms)
 			}
 		}
 	}, append([]string{"HPEXPIRETIME", key, "FIELDS", strconv.Itoa(len(fields))}, fields...)...)
 }
 
-func (in *inspector) readStreamEntries(c *content, key, from string, count int) {
+func (in *inspector) readStreamEntries(f *verify.Fingerprint, key, from string, count int) {
 	in.queueRequest(func(v any) {
-		c.value = in.digest(c.value, listOf(v)...)
+		f.Value = in.digest(f.Value, listOf(v)...)
 		if next, more := nextID(v, count); more {
-			in.readStreamEntries(c, key, next, nextPage(count, v))
+			in.readStreamEntries(f, key, next, nextPage(count, v))
 		}
 	}, "XRANGE", key, from, "+", "COUNT", strconv.Itoa(count))
 }
@@ -303,27 +332,27 @@ func nextID(page any, count int) (id string, more bool) {
 
 // readGroups hashes the parts of a stream's consumer groups that Redis replicates. It ignores delivery counts, idle times
 // and consumers without pending entries, which differ even between a Redis primary and its replicas.
-func (in *inspector) readGroups(c *content, key string) {
-	in.queueRequest(func(v any) { c.groups += in.digest(0, fieldsOf(v)["last-generated-id"]) }, "XINFO", "STREAM", key)
+func (in *inspector) readGroups(f *verify.Fingerprint, key string) {
+	in.queueRequest(func(v any) { f.Groups += in.digest(0, fieldsOf(v)["last-generated-id"]) }, "XINFO", "STREAM", key)
 	in.queueRequest(func(v any) {
 		for _, group := range listOf(v) {
 			fields := fieldsOf(group)
-			c.groups += in.digest(0, fields["name"], fields["last-delivered-id"])
-			in.readPending(c, key, string(textOf(fields["name"])), "-")
+			f.Groups += in.digest(0, fields["name"], fields["last-delivered-id"])
+			in.readPending(f, key, string(textOf(fields["name"])), "-")
 		}
 	}, "XINFO", "GROUPS", key)
 }
 
-func (in *inspector) readPending(c *content, key, group, from string) {
+func (in *inspector) readPending(f *verify.Fingerprint, key, group, from string) {
 	const count = 1000
 	in.queueRequest(func(v any) {
 		for _, entry := range listOf(v) {
 			if parts := listOf(entry); len(parts) >= 2 { // the id and the consumer
-				c.groups += in.digest(0, group, parts[0], parts[1])
+				f.Groups += in.digest(0, group, parts[0], parts[1])
 			}
 		}
 		if next, more := nextID(v, count); more {
-			in.readPending(c, key, group, next)
+			in.readPending(f, key, group, next)
 		}
 	}, "XPENDING", key, group, from, "+", strconv.Itoa(count))
 }

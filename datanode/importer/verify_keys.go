@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"hash/maphash"
 
-	"github.com/atolldb/atoll/internal/redis/keytype"
+	"github.com/atolldb/atoll/datanode/internal/verify"
 )
 
 // Mismatch says how a key of a namespace differs at the target of an export.
@@ -13,13 +13,13 @@ type Mismatch string
 
 // The mismatches. If several apply, the first is reported.
 const (
-	KeyMissing          Mismatch = "it is missing in the target"
-	KeyExtra            Mismatch = "the target has it, and the namespace doesn't"
-	ValuesDiffer        Mismatch = "the target has a different value"
-	GroupsDiffer        Mismatch = "the target has different consumer groups, different pending entries or a different last id"
-	ExpiriesDiffer      Mismatch = "the target has a different expiry"
-	FieldExpiriesDiffer Mismatch = "the target has different field expiries"
-	OptionsDiffer       Mismatch = "the target has different options, labels or compaction rules"
+	KeyMissing          = Mismatch(verify.KeyMissing)
+	KeyExtra            = Mismatch(verify.KeyExtra)
+	ValuesDiffer        = Mismatch(verify.ValuesDiffer)
+	GroupsDiffer        = Mismatch(verify.GroupsDiffer)
+	ExpiriesDiffer      = Mismatch(verify.ExpiriesDiffer)
+	FieldExpiriesDiffer = Mismatch(verify.FieldExpiriesDiffer)
+	OptionsDiffer       = Mismatch(verify.OptionsDiffer)
 )
 
 // KeyComparer compares keys of a namespace with those of another server, by the reads that Live.Verify uses. Sorted integers
@@ -35,101 +35,60 @@ func NewKeyComparer(kvrocks bool) *KeyComparer {
 	return &KeyComparer{seed: maphash.MakeSeed(), inspectors: map[*Conn]*inspector{}, kvrocks: kvrocks}
 }
 
-func (k *KeyComparer) digestKeys(ctx context.Context, c *Conn, keys []string) ([]content, error) {
+func (k *KeyComparer) inspectorOf(ctx context.Context, c *Conn, name string) (*inspector, error) {
 	if k.inspectors[c] == nil {
-		in, err := newInspector(ctx, c, k.seed)
+		in, err := newInspector(ctx, c, name, k.seed)
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("read %s: %w", name, err)
 		}
 		k.inspectors[c] = in
 	}
-	in := k.inspectors[c]
-	contents, err := in.digestKeys(ctx, keys)
-	if err != nil {
-		return nil, err
-	}
-	for i := range contents {
-		if contents[i].kind == "timeseries" { // The name in Kvrocks.
-			contents[i].kind = keytype.TimeSeries.Name()
-			in.readValue(&contents[i], keys[i])
-		}
-	}
-	return contents, in.sendQueued(ctx)
+	return k.inspectors[c], nil
 }
 
 // Absent returns the keys that don't exist in the connection's database.
 func (k *KeyComparer) Absent(ctx context.Context, c *Conn, keys []string) (absent []string, err error) {
 	in := inspector{conn: c}
-	for _, key := range keys {
-		in.queueRequest(func(kind any) {
-			if kind == "none" {
-				absent = append(absent, key)
-			}
-		}, "TYPE", key)
-	}
-	err = in.sendQueued(ctx)
-	return absent, err
+	return in.absent(ctx, keys)
 }
 
 // Compare returns the keys that differ between the databases that two connections have selected.
 func (k *KeyComparer) Compare(ctx context.Context, source, target *Conn, keys []string) (map[string]Mismatch, error) {
-	got, err := k.digestKeys(ctx, target, keys)
+	to, err := k.inspectorOf(ctx, target, "the target")
 	if err != nil {
-		return nil, fmt.Errorf("read the target: %w", err)
+		return nil, err
 	}
-	want, err := k.digestKeys(ctx, source, keys)
-	if err == nil {
-		for i, key := range keys {
-			if want[i].kind == keytype.SortedInt.Name() && got[i].kind == keytype.Set.Name() {
-				k.inspectors[source].readSortedIntsAsSet(&want[i], key)
-			}
-		}
-		err = k.inspectors[source].sendQueued(ctx)
-	}
+	from, err := k.inspectorOf(ctx, source, "the namespace")
 	if err != nil {
-		return nil, fmt.Errorf("read the namespace: %w", err)
+		return nil, err
+	}
+	tolerance := verify.Tolerance{RelativeExpiries: !to.expireTime, RoundedExpiries: k.kvrocks, SortedIntsAsSet: true}
+	differences, err := diffKeys(ctx, from, to, keys, tolerance)
+	if err != nil {
+		return nil, err
 	}
 	found := map[string]Mismatch{}
-	for i, key := range keys {
-		slackMS := int64(0)
-		if !k.inspectors[target].expireTime {
-			slackMS = verifySlack.Milliseconds()
-		} else if k.kvrocks && got[i].expireMS%1000 == 0 {
-			slackMS = 999
-		}
-		if mismatch := mismatchOf(want[i], got[i], slackMS); mismatch != "" {
-			found[key] = mismatch
-		}
+	for key, d := range differences {
+		found[key] = Mismatch(d.Kind)
 	}
 	return found, nil
 }
 
-func (in *inspector) readSortedIntsAsSet(c *content, key string) {
-	c.kind = keytype.Set.Name()
-	c.value = 0
-	in.queueRequest(func(members any) {
-		for _, member := range listOf(members) {
-			c.value += in.digest(0, member)
-		}
-	}, "SIRANGEBYVALUE", key, "-inf", "+inf")
-}
-
-func mismatchOf(want, got content, slackMS int64) Mismatch {
-	switch {
-	case want.kind != got.kind && got.kind == "none":
-		return KeyMissing
-	case want.kind != got.kind && want.kind == "none":
-		return KeyExtra
-	case want.kind != got.kind || want.value != got.value:
-		return ValuesDiffer
-	case want.groups != got.groups:
-		return GroupsDiffer
-	case max(want.expireMS-got.expireMS, got.expireMS-want.expireMS) > slackMS:
-		return ExpiriesDiffer
-	case want.fieldTimes != got.fieldTimes:
-		return FieldExpiriesDiffer
-	case want.options != got.options || want.policy != got.policy:
-		return OptionsDiffer
+// diffKeys reads keys on two servers, and returns their differences.
+func diffKeys(ctx context.Context, source, target *inspector, keys []string, tolerance verify.Tolerance) (map[string]verify.Difference, error) {
+	want, err := source.digestKeys(ctx, keys)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", source.name, err)
 	}
-	return ""
+	got, err := target.digestKeys(ctx, keys)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", target.name, err)
+	}
+	found := map[string]verify.Difference{}
+	for i, key := range keys {
+		if d, differs := verify.Diff(want[i], got[i], tolerance); differs {
+			found[key] = d
+		}
+	}
+	return found, nil
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/verify"
 )
 
 // CanonicalJSON returns a text that is the same for documents with the same content. Servers differ in the order of
@@ -64,44 +65,45 @@ func canonicalNumber(n json.Number, inArray bool) json.Number {
 }
 
 // pipelineDocuments is the largest number of JSON.GET commands in one pipeline. A document is read whole and may have
-// 64 MiB, so the server buffers at most about as much as for verifyKeys pages of strings.
+// 64 MiB, so the server buffers at most about as much as for verify.PageKeys pages of strings.
 const pipelineDocuments = 8
 
-func (in *inspector) readJSON(c *content, key string) {
+func (in *inspector) readJSON(f *verify.Fingerprint, key string) {
 	in.documents++
 	in.queue = append(in.queue, request{args: []string{"JSON.GET", key}, large: in.documents%pipelineDocuments == 0, take: func(v any) {
-		c.value = maphash.Bytes(in.seed, CanonicalJSON(textOf(v)))
+		f.Value = maphash.Bytes(in.seed, CanonicalJSON(textOf(v)))
 	}})
 }
 
 // readBloom reads a Bloom filter's parameters and bits. Servers differ in the size of their chunks, so the bits are hashed
 // as one stream.
-func (in *inspector) readBloom(c *content, key string) {
+func (in *inspector) readBloom(f *verify.Fingerprint, key string) {
 	sum := new(maphash.Hash)
 	sum.SetSeed(in.seed)
 	in.queueRequest(func(v any) {
 		iterator, chunk := bloomChunk(v)
 		h := datatype.BloomHeader(chunk)
 		if h.Check() != nil {
-			c.value = maphash.Bytes(in.seed, h)
+			f.Value = maphash.Bytes(in.seed, h)
 			return
 		}
 		maphash.WriteComparable(sum, [2]uint32{uint32(h.Options()), h.Expansion()})
 		for i := range h.FilterCount() {
-			f := h.Filter(i)
-			f.BitsPerItem = 0 // It is a logarithm, whose last bit depends on the math library.
-			maphash.WriteComparable(sum, f)
+			filter := h.Filter(i)
+			filter.BitsPerItem = 0 // It is a logarithm, whose last bit depends on the math library.
+			maphash.WriteComparable(sum, filter)
 		}
-		in.readBloomBits(c, key, iterator, sum, h.BitArrayBytes() > pageBytes)
+		in.readBloomBits(f, key, iterator, sum, h.BitArrayBytes() > pageBytes)
 	}, "BF.SCANDUMP", key, "0")
 }
 
-func (in *inspector) readBloomBits(c *content, key string, iterator int64, sum *maphash.Hash, large bool) {
+func (in *inspector) readBloomBits(f *verify.Fingerprint, key string, iterator int64, sum *maphash.Hash, large bool) {
 	in.queue = append(in.queue, request{args: []string{"BF.SCANDUMP", key, strconv.FormatInt(iterator, 10)}, large: large, take: func(v any) {
 		next, chunk := bloomChunk(v)
 		_, _ = sum.Write(chunk) // It never fails.
-		if c.value = sum.Sum64(); next > iterator {
-			in.readBloomBits(c, key, next, sum, large)
+		f.Value = sum.Sum64()
+		if next > iterator {
+			in.readBloomBits(f, key, next, sum, large)
 		}
 	}})
 }

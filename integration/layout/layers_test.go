@@ -165,14 +165,15 @@ var layers = []layer{
 	}},
 
 	// Imports and exports, which are clients of both their source and their target.
+	{"datanode/internal/verify/...", []string{"datanode/internal/timeseries/..."}},
 	{"datanode/importer/...", []string{
 		"datanode/internal/value/...", "datanode/rdb", "datanode/internal/timeseries/...", "datanode/datatype",
-		"datanode/internal/search/...", "datanode/command/family", "datanode/internal/scripting/...",
+		"datanode/internal/search/...", "datanode/command/family", "datanode/internal/scripting/...", "datanode/internal/verify/...",
 	}},
 	{"internal/follow/...", []string{"datanode/importer/..."}},
 	{"datanode/internal/exporter/...", []string{
 		"datanode/rdb", "datanode/internal/timeseries/...", "datanode/datatype", "datanode/internal/search/...",
-		"datanode/internal/scripting/...", "datanode/importer/...",
+		"datanode/internal/scripting/...", "datanode/internal/verify/...", "datanode/importer/...",
 	}},
 
 	// The data node, the program and its tests.

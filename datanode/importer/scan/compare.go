@@ -4,10 +4,13 @@ import (
 	"context"
 	"hash/maphash"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/internal/verify"
+	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
@@ -25,187 +28,189 @@ type Comparison struct {
 	garbled map[dbKey]string // See Reader.garbled. It outlasts a failed Add, which the caller repeats.
 }
 
-const (
-	differencesMax = 100    // limit of Comparison.First
-	suspectsMax    = 10_000 // keys that are compared again; any further ones count as different at once
-	// Writes may still be in flight to the namespace, so keys that differ are compared again a few times.
-	recheckTimes = 3
-	recheckEvery = time.Second
-	// expirySlack is the tolerance for expiry times if the source only supports relative ones (PTTL).
-	expirySlack = 5 * time.Second
-)
-
-// digest summarizes a key's value for comparison. The zero value means that the key doesn't exist.
-type digest struct {
-	exists, unreadable bool
-	form               byte
-	sum                uint64
-	expireMS           int64
-	reason             string // why a key is unreadable, unless it is because of its type
-	// sortedInts marks sorted integers, whose form and sum are those of a set. A set in the target equals the source's sorted
-	// integers, because earlier imports have stored them so, but not the other way around.
-	sortedInts bool
-}
+// differencesMax is the limit of Comparison.First.
+const differencesMax = 100
 
 // side is either the source or the target of a comparison. It receives the values that its Reader reads, and stores
-// their digests.
+// their fingerprints.
 type side struct {
 	Reader
-	seed    maphash.Seed
-	digests map[string]digest
+	seed         maphash.Seed
+	fingerprints map[string]verify.Fingerprint
 }
 
 func newSide(c *importer.Conn, seed maphash.Seed) *side {
-	s := &side{seed: seed}
+	s := &side{seed: seed, fingerprints: map[string]verify.Fingerprint{}}
 	s.Reader = Reader{Conn: c, Target: s, Now: time.Now, canonical: true, Left: func(l Left) error {
 		if l.As == "" && l.Type != pendingEntries && l.Type != fieldExpiriesLeft && !l.Estimated {
-			s.digests[l.Key] = digest{unreadable: true, reason: l.Reason}
-		} else if l.Type == keytype.SortedInt.Name() { // Load follows.
-			s.digests[l.Key] = digest{sortedInts: true}
+			s.fingerprints[l.Key] = verify.Fingerprint{Unreadable: true, Reason: l.Reason}
+		} else if l.Type == keytype.SortedInt.Name() { // Load follows, with a set.
+			s.fingerprints[l.Key] = verify.Fingerprint{Type: l.Type}
 		}
 		return nil
 	}}
 	return s
 }
 
+// readKeys replaces s.fingerprints. It omits the keys that another node of a cluster serves, and those of an export.
+func (s *side) readKeys(ctx context.Context, keys []string) error {
+	clear(s.fingerprints)
+	return s.CopyKeys(ctx, keys)
+}
+
 func (s *side) Load(_ context.Context, v *importer.Value) error {
 	key := string(v.Key)
-	s.digests[key] = digest{exists: true, sortedInts: s.digests[key].sortedInts, form: v.Form, sum: maphash.Bytes(s.seed, v.Body), expireMS: v.ExpireMS}
+	f := verify.Fingerprint{Type: strconv.Itoa(int(v.Form)), Value: maphash.Bytes(s.seed, v.Body), ExpireMS: v.ExpireMS}
+	if v.Form == rdb.TypeSet {
+		f.Type = keytype.Set.Name()
+	}
+	if s.fingerprints[key].Type == keytype.SortedInt.Name() {
+		f.Type = keytype.SortedInt.Name()
+	}
+	s.fingerprints[key] = f
 	return nil
 }
 
 func (s *side) Apply(_ context.Context, _ bool, deletes ...importer.Command) error {
-	s.digests[string(deletes[0].Args[1])] = digest{}
+	s.fingerprints[string(deletes[0].Args[1])] = verify.Fingerprint{}
 	return nil
 }
 
-// comparer compares one database.
-type comparer struct {
-	*Comparison
-	db       int
-	source   *side
-	shards   []importer.Shard
-	targets  []*side // One for each shard.
-	suspects []importer.Difference
-}
-
 // CompareDatabase compares the source's database number db with the target's database number to. The connection source must already
-// have selected db. If the source is a cluster node, keys that belong to other nodes are ignored.
+// have selected db. If the source is a cluster node, keys that belong to other nodes are ignored. A nil source stands for a
+// database without keys.
 func (c *Comparison) CompareDatabase(ctx context.Context, source *importer.Conn, db int, t *importer.Target, to int) error {
-	shards, err := importer.ListShards(ctx, t.DialReader)
-	if err != nil {
-		return err
-	}
-	seed := maphash.MakeSeed()
 	if c.garbled == nil {
 		c.garbled = map[dbKey]string{}
 	}
+	pair := &databasePair{source: newSide(source, maphash.MakeSeed()), ignoreUnreadable: c.IgnoreUnreadable}
+	pair.source.DB = db
+	pair.source.garbled = c.garbled
+	defer pair.closeTargets()
+	if err := pair.connectTargets(ctx, t, to); err != nil {
+		return err
+	}
 	result := *c // Work on a copy, so that c is unchanged after an error and the caller can retry.
-	x := &comparer{Comparison: &result, db: db, source: newSide(source, seed), shards: shards}
-	x.source.DB, x.source.garbled = db, c.garbled
-	for i, shard := range shards {
-		target, err := shard.Dial(ctx)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = target.Close() }()
-		if err := selectDB(ctx, target, to); err != nil {
-			return err
-		}
-		format, err := importer.FormatVersion(ctx, target)
-		if err != nil {
-			return err
-		}
-		x.targets = append(x.targets, newSide(target, seed))
-		for _, s := range []*side{x.source, x.targets[i]} {
-			s.Modules, s.Series = format >= keytype.JSON.MinFormatVersion(), format >= keytype.TimeSeries.MinFormatVersion()
-		}
-		// The target is known to be Atoll. A shard would refuse the key that detectServerKind asks about.
-		x.targets[i].strict, x.targets[i].probed = true, true
-	}
-	err = x.source.walk(ctx, func(keys []string) error {
-		err := x.compare(ctx, keys)
-		x.Keys += int64(len(x.source.digests))
-		return err
-	})
-	for i := 0; err == nil && i < len(x.targets); i++ {
-		err = x.targets[i].walk(ctx, func(keys []string) error {
-			absent, err := x.source.missingKeys(ctx, keys)
-			if err != nil {
-				return err
+	run := verify.Comparison{
+		Database:    pair,
+		SourceEmpty: source == nil,
+		Count:       func(keys int64) { result.Keys += keys },
+		Report: func(key string, d verify.Difference) {
+			result.Different++
+			if len(result.First) < differencesMax {
+				result.First = append(result.First, importer.Difference{DB: db, Key: key, What: describe(d)})
 			}
-			return x.compare(ctx, absent)
-		})
+		},
 	}
-	for try := 0; err == nil && try < recheckTimes && len(x.suspects) > 0; try++ {
-		var keys []string
-		for _, d := range x.suspects {
-			keys = append(keys, d.Key)
-		}
-		if x.suspects, err = nil, Wait(ctx, recheckEvery); err == nil {
-			err = x.compare(ctx, slices.Compact(slices.Sorted(slices.Values(keys))))
-		}
-	}
-	if err != nil {
+	if err := run.Run(ctx); err != nil {
 		return err
-	}
-	for _, d := range x.suspects {
-		x.reportDifference(d)
 	}
 	*c = result
 	return nil
 }
 
-func (x *comparer) compare(ctx context.Context, keys []string) error {
-	x.source.digests = map[string]digest{}
-	if err := x.source.CopyKeys(ctx, keys); err != nil {
-		return err
-	}
-	keys = slices.DeleteFunc(keys, func(key string) bool { _, served := x.source.digests[key]; return !served })
-	found := map[string]digest{}
-	for i, target := range x.targets {
-		target.digests, target.noPending = found, x.source.noPending
-		if err := target.CopyKeys(ctx, x.shards[i].OwnKeys(keys)); err != nil {
-			return err
+// describe says how a key differs, with %s for the namespace's name.
+func describe(d verify.Difference) string {
+	switch d.Kind {
+	case verify.Unreadable:
+		if d.Reason == "" {
+			return "its type can't be imported into %s"
 		}
-	}
-	for _, key := range keys {
-		want, got := x.source.digests[key], found[key]
-		want.sortedInts = want.sortedInts && got.sortedInts
-		if gap := time.Duration(want.expireMS-got.expireMS) * time.Millisecond; x.source.Relative && gap.Abs() < expirySlack {
-			got.expireMS = want.expireMS
-		}
-		d := importer.Difference{DB: x.db, Key: key, What: describe(want, got)}
-		switch {
-		case want == got, want.unreadable && !got.exists && x.IgnoreUnreadable:
-		case want.unreadable, len(x.suspects) == suspectsMax:
-			x.reportDifference(d)
-		default:
-			x.suspects = append(x.suspects, d)
-		}
-	}
-	return nil
-}
-
-// describe says how two digests differ, with %s for the namespace's name.
-func describe(want, got digest) string {
-	switch {
-	case want.reason != "":
-		return "it can't be read for %s: " + strings.ReplaceAll(want.reason, "%", "%%")
-	case want.unreadable:
-		return "its type can't be imported into %s"
-	case !got.exists:
+		return "it can't be read for %s: " + strings.ReplaceAll(d.Reason, "%", "%%")
+	case verify.KeyMissing:
 		return "it is missing in %s"
-	case !want.exists:
+	case verify.KeyExtra:
 		return "%s has it, and the source doesn't"
-	case want.form == got.form && want.sum == got.sum && want.sortedInts == got.sortedInts:
+	case verify.ExpiriesDiffer:
 		return "it has a different expiry in %s"
 	}
 	return "it has a different value in %s"
 }
 
-func (c *Comparison) reportDifference(d importer.Difference) {
-	if c.Different++; len(c.First) < differencesMax {
-		c.First = append(c.First, d)
+// databasePair is the verify.Database of a scan.
+type databasePair struct {
+	source           *side
+	shards           []importer.Shard
+	targets          []*side // One for each shard.
+	ignoreUnreadable bool
+}
+
+func (p *databasePair) connectTargets(ctx context.Context, t *importer.Target, db int) (err error) {
+	p.shards, err = importer.ListShards(ctx, t.DialReader)
+	if err != nil {
+		return err
 	}
+	for _, shard := range p.shards {
+		conn, err := shard.Dial(ctx)
+		if err != nil {
+			return err
+		}
+		target := newSide(conn, p.source.seed)
+		target.strict = true
+		target.probed = true // The target is known to be Atoll. A shard would refuse the key that detectServerKind asks about.
+		p.targets = append(p.targets, target)
+		if err := selectDB(ctx, conn, db); err != nil {
+			return err
+		}
+		format, err := importer.FormatVersion(ctx, conn)
+		if err != nil {
+			return err
+		}
+		for _, s := range []*side{p.source, target} {
+			s.Modules = format >= keytype.JSON.MinFormatVersion()
+			s.Series = format >= keytype.TimeSeries.MinFormatVersion()
+		}
+	}
+	return nil
+}
+
+func (p *databasePair) closeTargets() {
+	for _, target := range p.targets {
+		_ = target.Conn.Close()
+	}
+}
+
+func (p *databasePair) ScanSource(ctx context.Context, visit func(keys []string) error) error {
+	return p.source.walk(ctx, visit)
+}
+
+func (p *databasePair) ScanCopy(ctx context.Context, visit func(keys []string) error) error {
+	for _, target := range p.targets {
+		err := target.walk(ctx, func(keys []string) error { return visit(slices.DeleteFunc(keys, importer.IsExportKey)) })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *databasePair) AbsentFromSource(ctx context.Context, keys []string) ([]string, error) {
+	return p.source.missingKeys(ctx, keys)
+}
+
+func (p *databasePair) CompareKeys(ctx context.Context, keys []string) (verify.Findings, error) {
+	if err := p.source.readKeys(ctx, keys); err != nil {
+		return verify.Findings{}, err
+	}
+	want := p.source.fingerprints
+	served := slices.DeleteFunc(slices.Clone(keys), func(key string) bool {
+		_, read := want[key]
+		return !read
+	})
+	found := verify.Findings{Differences: map[string]verify.Difference{}, Skipped: len(keys) - len(want)}
+	// Earlier imports have stored sorted integers as sets.
+	tolerance := verify.Tolerance{RelativeExpiries: p.source.Relative, SortedIntsAsSet: true, UnreadableLeftOut: p.ignoreUnreadable}
+	for i, target := range p.targets {
+		own := p.shards[i].OwnKeys(served)
+		target.noPending = p.source.noPending
+		if err := target.readKeys(ctx, own); err != nil {
+			return found, err
+		}
+		for _, key := range own {
+			if d, differs := verify.Diff(want[key], target.fingerprints[key], tolerance); differs {
+				found.Differences[key] = d
+			}
+		}
+	}
+	return found, nil
 }

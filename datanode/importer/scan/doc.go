@@ -5,5 +5,7 @@
 // the keys that have changed since before the copy began, and rereads them until there are no more. Every write to the
 // target is idempotent: it is either a value that replaces the key, or a DEL.
 //
+// Comparison reads both sides with a Reader, and leaves the rest to package verify.
+//
 // Begin reading at Reader and Cursor, then Source.
 package scan

@@ -1,6 +1,6 @@
 // Package exporter copies live namespaces into a Redis, a Valkey, a Kvrocks or a Redis Cluster. Package follow reads a
 // namespace and its feed of changes. This package is the target of that follower, and has the steps before and after it.
-// Begin reading at Set.Run.
+// Package verify compares the result with the namespace. Begin reading at Set.Run.
 //
 // An export overwrites a server that someone may need, and stops a tenant. So it first makes a plan, which only reads, and which
 // is all that a dry run does. It then tries what only a write can show, under reserved names. Whatever can be refused is refused

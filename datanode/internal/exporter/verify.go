@@ -7,20 +7,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/datanode/internal/verify"
 	"github.com/atolldb/atoll/internal/redis/keytype"
 )
 
-const (
-	differencesShown = 20
-	// While the namespace takes writes, a key counts as different only if it still differs in each of some rechecks.
-	rechecks     = 3
-	recheckEvery = time.Second
-	suspectsMax  = 100_000 // The most keys that wait for a recheck.
-)
+const differencesShown = 20
 
 // Comparison is the result of comparing the namespace with the target.
 type Comparison struct {
@@ -40,14 +33,13 @@ func (c *Comparison) addDifference(subject, what string) {
 	}
 }
 
-// verifier compares one database.
+// verifier is the verify.Database of an export.
 type verifier struct {
 	*target
 	export     *Export
 	result     *Comparison
 	source     *sourceDB
 	unfinished bool // The export is still following, so the target lags, and may have no compaction rules.
-	suspects   map[string]importer.Mismatch
 }
 
 // compareKeys compares all keys of both sides. The target must be connected.
@@ -58,7 +50,7 @@ func (e *Export) compareKeys(ctx context.Context, unfinished bool) error {
 	result := &Comparison{}
 	for db := 0; db < databasesMax && err == nil; db++ {
 		err = t.withDatabase(ctx, source, db, func(d *sourceDB) error {
-			v := verifier{target: t, export: e, result: result, source: d, unfinished: unfinished, suspects: map[string]importer.Mismatch{}}
+			v := verifier{target: t, export: e, result: result, source: d, unfinished: unfinished}
 			return v.compareDatabase(ctx)
 		})
 	}
@@ -72,46 +64,40 @@ func (e *Export) compareKeys(ctx context.Context, unfinished bool) error {
 func (v *verifier) targetDB() int { return v.server.routes[v.source.db] }
 
 func (v *verifier) compareDatabase(ctx context.Context) error {
-	err := v.source.scan(ctx, func(keys []string) error {
-		v.result.Keys = v.export.stepKeys.Add(int64(len(keys)))
-		return v.comparePage(ctx, keys)
-	})
-	if err == nil && v.targetDB() != nowhere {
-		err = v.scanKeys(ctx, v.targetDB(), func(_ *node, keys []string) error { return v.findExtraKeys(ctx, keys) })
-	}
-	if err != nil {
-		return err
-	}
-	return v.settleSuspects(ctx)
-}
-
-// findExtraKeys compares those of the target's keys that the source lacks. The others have been compared already.
-func (v *verifier) findExtraKeys(ctx context.Context, keys []string) error {
-	if len(v.source.shards) == 0 {
-		for _, key := range keys {
-			v.report(key, importer.KeyExtra)
-		}
-		return nil
-	}
-	absent, err := v.source.absent(ctx, keys)
-	if err != nil {
-		return err
-	}
-	return v.comparePage(ctx, absent)
-}
-
-func (v *verifier) comparePage(ctx context.Context, keys []string) error {
 	if v.targetDB() == nowhere {
-		v.result.LeftOut += int64(len(keys))
-		return nil
+		return v.source.scan(ctx, func(keys []string) error {
+			v.count(int64(len(keys)))
+			v.result.LeftOut += int64(len(keys))
+			return nil
+		})
 	}
-	if err := v.findSuspects(ctx, keys); err != nil || len(v.suspects) < suspectsMax {
-		return err
-	}
-	return v.settleSuspects(ctx)
+	run := verify.Comparison{Database: v, AtRest: !v.unfinished, SourceEmpty: len(v.source.shards) == 0, Count: v.count, Report: v.report}
+	return run.Run(ctx)
 }
 
-func (v *verifier) findSuspects(ctx context.Context, keys []string) error {
+func (v *verifier) count(keys int64) { v.result.Keys = v.export.stepKeys.Add(keys) }
+
+func (v *verifier) report(key string, d verify.Difference) {
+	if d.Kind == verify.KeyMissing {
+		v.result.missing++
+	}
+	v.result.addDifference(fmt.Sprintf("%.200q in database %d", key, v.source.db), string(d.Kind))
+}
+
+func (v *verifier) ScanSource(ctx context.Context, visit func(keys []string) error) error {
+	return v.source.scan(ctx, visit)
+}
+
+func (v *verifier) ScanCopy(ctx context.Context, visit func(keys []string) error) error {
+	return v.scanKeys(ctx, v.targetDB(), func(_ *node, keys []string) error { return visit(keys) })
+}
+
+func (v *verifier) AbsentFromSource(ctx context.Context, keys []string) ([]string, error) {
+	return v.source.absent(ctx, keys)
+}
+
+func (v *verifier) CompareKeys(ctx context.Context, keys []string) (verify.Findings, error) {
+	all := verify.Findings{Differences: map[string]verify.Difference{}}
 	for _, shard := range v.source.shards {
 		byNode := map[*node][]string{}
 		for _, key := range shard.OwnKeys(keys) {
@@ -120,19 +106,21 @@ func (v *verifier) findSuspects(ctx context.Context, keys []string) error {
 		}
 		for n, keys := range byNode {
 			if err := n.selectDB(ctx, v.targetDB()); err != nil {
-				return err
+				return all, err
 			}
 			found, err := v.source.comparer.Compare(ctx, shard.conn, n.conn, keys)
 			if err == nil && len(found) > 0 {
 				err = v.dropExpected(ctx, n, found)
 			}
 			if err != nil {
-				return err
+				return all, err
 			}
-			maps.Copy(v.suspects, found)
+			for key, mismatch := range found {
+				all.Differences[key] = verify.Difference{Kind: verify.Kind(mismatch)}
+			}
 		}
 	}
-	return nil
+	return all, nil
 }
 
 // dropExpected removes the differences that the export's report accounts for, and those that only come from a bitmap's type.
@@ -180,36 +168,4 @@ func (e entry) explains(mismatch importer.Mismatch) bool {
 		return slices.Contains(e.Lost, lostIgnore)
 	}
 	return false
-}
-
-// settleSuspects reports the keys that keep differing. Even without writes, a key may expire between the reads of the two sides.
-func (v *verifier) settleSuspects(ctx context.Context) error {
-	tries := 1
-	if v.unfinished {
-		tries = rechecks
-	}
-	for ; tries > 0 && len(v.suspects) > 0; tries-- {
-		if err := scan.Wait(ctx, recheckEvery); err != nil {
-			return err
-		}
-		keys := slices.Collect(maps.Keys(v.suspects))
-		clear(v.suspects)
-		for page := range slices.Chunk(keys, pageKeys) {
-			if err := v.findSuspects(ctx, page); err != nil {
-				return err
-			}
-		}
-	}
-	for _, key := range slices.Sorted(maps.Keys(v.suspects)) {
-		v.report(key, v.suspects[key])
-	}
-	clear(v.suspects)
-	return nil
-}
-
-func (v *verifier) report(key string, mismatch importer.Mismatch) {
-	if mismatch == importer.KeyMissing {
-		v.result.missing++
-	}
-	v.result.addDifference(fmt.Sprintf("%.200q in database %d", key, v.source.db), string(mismatch))
 }
