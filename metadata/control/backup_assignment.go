@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/internal/cluster/region"
+	"github.com/atolldb/atoll/metadata/internal/leadership"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -97,32 +97,39 @@ func BackupNode(state *raftfsm.State, reports []Report) *atollpb.Node {
 // runBackupAssignment renews the backup assignment while this node is the leader and a backup schedule exists.
 func (c *Controller) runBackupAssignment(ctx context.Context) {
 	var failing outage.Teller
-	for range retry.Ticks(ctx, backupAssignEvery) {
-		state := c.node.State()
-		if _, ok := c.leaderTerm(); !ok || state.Cluster().GetBackups() == nil {
+	loop := leadership.Loop{Node: c.loopNode(), Interval: backupAssignEvery, Periodic: true}
+	loop.Run(ctx, func(term *leadership.Term) {
+		for term.Next() {
+			c.assignBackups(ctx, &failing)
+		}
+	})
+}
+
+func (c *Controller) assignBackups(ctx context.Context, failing *outage.Teller) {
+	state := c.node.State()
+	if state.Cluster().GetBackups() == nil {
+		return
+	}
+	var all sync.WaitGroup // A node that doesn't answer must not delay the other groups' assignments.
+	var mu sync.Mutex      // Guards failing.
+	for _, reports := range ReportsByGroup(state, c.localReports(&atollpb.ReportsRequest{})) {
+		node := BackupNode(state, reports)
+		if node == nil {
 			continue
 		}
-		var all sync.WaitGroup // A node that doesn't answer must not delay the other groups' assignments.
-		var mu sync.Mutex      // Guards failing.
-		for _, reports := range ReportsByGroup(state, c.localReports(&atollpb.ReportsRequest{})) {
-			node := BackupNode(state, reports)
-			if node == nil {
-				continue
+		all.Go(func() {
+			err := c.renewBackupAssignment(ctx, node)
+			if err == nil || ctx.Err() != nil {
+				return
 			}
-			all.Go(func() {
-				err := c.renewBackupAssignment(ctx, node)
-				if err == nil || ctx.Err() != nil {
-					return
-				}
-				mu.Lock()
-				defer mu.Unlock()
-				if tell, times := failing.RecordFailure(time.Now(), err.Error()); tell {
-					c.log.Warn("can't assign the backups to a data node; retrying", "node", node.Id, "err", err, "times", times)
-				}
-			})
-		}
-		all.Wait()
+			mu.Lock()
+			defer mu.Unlock()
+			if tell, times := failing.RecordFailure(time.Now(), err.Error()); tell {
+				c.log.Warn("can't assign the backups to a data node; retrying", "node", node.Id, "err", err, "times", times)
+			}
+		})
 	}
+	all.Wait()
 }
 
 func (c *Controller) renewBackupAssignment(ctx context.Context, node *atollpb.Node) error {

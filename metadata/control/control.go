@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/base/broadcast"
 	"github.com/atolldb/atoll/internal/cluster/lineage"
 	"github.com/atolldb/atoll/internal/cluster/retention"
 	"github.com/atolldb/atoll/internal/host/machine"
@@ -98,7 +99,7 @@ type Controller struct {
 	since    time.Time
 	reports  map[string]receivedReport
 	formats  map[string]formatReport // Keyed by metadata node id.
-	reported chan struct{}           // Closed and replaced whenever a report arrives.
+	reported broadcast.Signal        // Announces each report.
 	history  *pastusage.Store
 	recorder *pastusage.Recorder // Only recordSteps uses or replaces it. Others read its id.
 	rescore  map[uint64]struct{} // Namespaces whose usage has changed since ranker scored them. Nil without a ranking.
@@ -143,7 +144,7 @@ func New(config Config) *Controller {
 	}
 	return &Controller{
 		config: config, node: config.Node, log: config.Log,
-		reports: map[string]receivedReport{}, reported: make(chan struct{}),
+		reports: map[string]receivedReport{},
 		history: pastusage.New(pastusage.BytesMax), names: nameindex.New(config.Node),
 		recorder:         pastusage.NewRecorder(),
 		archive:          usageArchive{files: pastusage.NewFiles(config.Machine, filepath.Join(config.Dir, consensus.UsageHistoryDir), config.Log)},
@@ -164,10 +165,25 @@ func (c *Controller) leaderTerm() (uint64, bool) {
 	defer c.mu.Unlock()
 	if c.term != term {
 		c.shardRates = shardRates{}
-		c.term, c.since, c.reports, c.formats = term, time.Now(), map[string]receivedReport{}, map[string]formatReport{}
+		c.term = term
+		c.since = time.Now()
+		c.reports = map[string]receivedReport{}
+		c.formats = map[string]formatReport{}
 	}
 	return term, true
 }
+
+// loopNode is the node as the controllers' loops see it. They learn their term from leaderTerm, so that no step reads the reports
+// of an earlier term.
+type loopNode struct {
+	*consensus.Node
+	controller *Controller
+}
+
+// ReadyLeaderTerm implements leadership.Node.
+func (n loopNode) ReadyLeaderTerm() (uint64, bool) { return n.controller.leaderTerm() }
+
+func (c *Controller) loopNode() loopNode { return loopNode{c.node, c} }
 
 // leaderToForwardTo returns a client of the leader, to which a follower forwards a data node's request. A request is
 // forwarded only once, because two nodes may each believe that the other is the leader. Errors are gRPC statuses.
@@ -213,8 +229,7 @@ func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest)
 	}
 	c.mu.Lock()
 	c.reports[r.Report.NodeId] = receivedReport{r.Report, time.Now(), c.accumulateUsage(state, r.Report)}
-	close(c.reported)
-	c.reported = make(chan struct{})
+	c.reported.Wake()
 	c.mu.Unlock()
 	return &atollpb.ReportResponse{Revision: state.Revision(), Liveness: c.unavailableNodes()}, nil
 }
@@ -231,9 +246,7 @@ func (c *Controller) WaitApplied(ctx context.Context, revision uint64, d time.Du
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	for {
-		c.mu.Lock()
-		reported := c.reported
-		c.mu.Unlock()
+		reported := c.reported.Next()
 		lag, err := c.measureViewLag(ctx, revision)
 		if err == nil && len(lag.Nodes) == len(lag.Unreachable) {
 			return lag

@@ -3,62 +3,42 @@ package control
 import (
 	"context"
 	"sync"
-	"time"
 
+	"github.com/atolldb/atoll/metadata/internal/leadership"
 	"github.com/atolldb/atoll/raftfsm"
 )
 
 // runFailover runs the groups' failover controllers whenever this node is the Raft leader, until ctx ends.
 func (c *Controller) runFailover(ctx context.Context) {
-	for ctx.Err() == nil {
-		leader := c.node.LeaderChanged()
-		if id, _, ok := c.node.Leader(); ok && id == c.node.NodeID() {
-			// A linearizable read waits until all entries of earlier terms are applied. After it, any primary that the
-			// previous leader proposed is either in the state or will never be committed.
-			if _, err := c.node.Read(ctx); err == nil {
-				if term, ok := c.leaderTerm(); ok && !c.isOutdated() {
-					c.runFailoverInTerm(ctx, term)
-					continue
-				}
-			}
-		}
-		select {
-		case <-ctx.Done():
-		case <-leader:
-		case <-time.After(tick):
-		}
-	}
+	// A linearizable read waits until all entries of earlier terms are applied. After it, any primary that the
+	// previous leader proposed is either in the state or will never be committed.
+	loop := leadership.Loop{Node: c.loopNode(), Interval: tick, StateChanged: c.node.Feed().Changed, ReadFirst: true}
+	loop.Run(ctx, func(term *leadership.Term) { c.runFailoverInTerm(ctx, term) })
 }
 
-// runFailoverInTerm runs a failover controller for each group that supports failover, and returns when the Raft term
-// ends.
-func (c *Controller) runFailoverInTerm(ctx context.Context, term uint64) {
+// runFailoverInTerm runs a failover controller for each group that supports failover. It stops them and returns when the
+// Raft term ends, or when the metadata turns out to be outdated.
+func (c *Controller) runFailoverInTerm(ctx context.Context, term *leadership.Term) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
 	defer c.dropFailoverControllers()
-	for ctx.Err() == nil {
-		leader, changed := c.node.LeaderChanged(), c.node.Feed().Changed()
-		if now, ok := c.leaderTerm(); !ok || now != term || c.isOutdated() {
+	for term.Next() {
+		if c.isOutdated() {
 			return
 		}
 		for g := range c.node.State().Groups() {
-			if g.Record != nil && c.failoverControllerFor(term, g.Id) == nil {
-				fc := c.newFailoverController(term, g.Id)
-				wg.Go(func() {
-					fc.run(ctx)
-					c.mu.Lock()
-					defer c.mu.Unlock()
-					delete(c.failovers, g.Id)
-				})
+			if g.Record == nil || c.failoverControllerFor(term.Number, g.Id) != nil {
+				continue
 			}
-		}
-		select {
-		case <-ctx.Done():
-		case <-leader:
-		case <-changed:
-		case <-time.After(tick):
+			fc := c.newFailoverController(term.Number, g.Id)
+			wg.Go(func() {
+				fc.run(ctx)
+				c.mu.Lock()
+				defer c.mu.Unlock()
+				delete(c.failovers, g.Id)
+			})
 		}
 	}
 }

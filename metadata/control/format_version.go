@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/metadata/internal/leadership"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -138,21 +139,28 @@ func (c *Controller) outdatedNodes(state *raftfsm.State) (list []Behind, held bo
 // runFormatUpgrade raises the cluster's format version once every node supports the newest one. A follower periodically
 // reports its version to the leader, and the leader proposes the change.
 func (c *Controller) runFormatUpgrade(ctx context.Context) {
-	for ctx.Err() == nil {
-		leader := c.node.LeaderChanged()
-		if state := c.node.State(); state.Cluster() != nil && state.Format() < rpc.FormatNewest {
-			if term, ok := c.leaderTerm(); ok {
-				c.raiseFormat(ctx, term, state)
-			} else if _, err := c.Behind(ctx); err != nil {
-				c.log.Debug("can't report the format version to the leader", "err", err)
-			}
+	report := func() {
+		if !canRaiseFormat(c.node.State()) {
+			return
 		}
-		select {
-		case <-ctx.Done():
-		case <-leader:
-		case <-time.After(tick):
+		if _, err := c.Behind(ctx); err != nil {
+			c.log.Debug("can't report the format version to the leader", "err", err)
 		}
 	}
+	loop := leadership.Loop{Node: c.loopNode(), Interval: tick, Follow: report}
+	loop.Run(ctx, func(term *leadership.Term) {
+		for term.Next() {
+			state := c.node.State()
+			if canRaiseFormat(state) {
+				c.raiseFormat(ctx, term.Number, state)
+			}
+		}
+	})
+}
+
+// canRaiseFormat reports whether the cluster exists, and this program supports a later format version than it has.
+func canRaiseFormat(state *raftfsm.State) bool {
+	return state.Cluster() != nil && state.Format() < rpc.FormatNewest
 }
 
 // raiseFormat proposes the newest format version if every node supports it and none holds the upgrade. The command lists the

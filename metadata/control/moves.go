@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/metadata/internal/leadership"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
@@ -30,43 +31,36 @@ var errFull = errors.New("full")
 // runMoves opens queued moves, and aborts the attempts that can't finish, while this node is the Raft leader. The
 // primaries do the rest.
 func (c *Controller) runMoves(ctx context.Context) {
-	var scheduler *moveScheduler
-	for ctx.Err() == nil {
-		changed, leader := c.node.Feed().Changed(), c.node.LeaderChanged()
-		var again <-chan time.Time
-		if term, ok := c.leaderTerm(); !ok {
-			again = time.After(tick)
-		} else {
-			if scheduler == nil || scheduler.term != term {
-				scheduler = &moveScheduler{term: term, stallMax: c.config.TimeoutScale.Scale(moveStallMax), blockedMax: c.config.TimeoutScale.Scale(moveBlockedMax)}
-			}
-			propose := func(ctx context.Context, command raftfsm.Command) (raftfsm.Result, error) {
-				return c.node.ProposeInTerm(ctx, term, command)
-			}
-			c.succeededOrLog(ctx, &raftfsm.RequestSplit{}, requestSplits(ctx, c.node.State(), propose))
-			reports := func(ids []uint64) []Report { return c.localReports(&atollpb.ReportsRequest{NamespaceIds: ids}) }
-			for _, command := range scheduler.planCommands(c.node.State(), reports, time.Now()) {
-				if abort, ok := command.(*raftfsm.AbortMove); c.propose(ctx, term, command) && ok {
-					c.log.Warn("move aborted", "namespace_id", abort.NamespaceID, "final", abort.Final, "reason", abort.Reason)
-				}
-			}
-			again = time.After(tick)
+	scale := c.config.TimeoutScale
+	loop := leadership.Loop{Node: c.loopNode(), Interval: tick, StateChanged: c.node.Feed().Changed}
+	loop.Run(ctx, func(term *leadership.Term) {
+		scheduler := &moveScheduler{stallMax: scale.Scale(moveStallMax), blockedMax: scale.Scale(moveBlockedMax)}
+		for term.Next() {
+			c.stepMoves(ctx, term.Number, scheduler)
 			if len(scheduler.timers) > 0 {
-				again = time.After(moveTick)
+				term.WakeAfter(moveTick)
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-changed:
-		case <-leader:
-		case <-again:
+	})
+}
+
+func (c *Controller) stepMoves(ctx context.Context, term uint64, scheduler *moveScheduler) {
+	propose := func(ctx context.Context, command raftfsm.Command) (raftfsm.Result, error) {
+		return c.node.ProposeInTerm(ctx, term, command)
+	}
+	c.succeededOrLog(ctx, &raftfsm.RequestSplit{}, requestSplits(ctx, c.node.State(), propose))
+	reports := func(ids []uint64) []Report { return c.localReports(&atollpb.ReportsRequest{NamespaceIds: ids}) }
+	for _, command := range scheduler.planCommands(c.node.State(), reports, time.Now()) {
+		applied := c.propose(ctx, term, command)
+		abort, isAbort := command.(*raftfsm.AbortMove)
+		if applied && isAbort {
+			c.log.Warn("move aborted", "namespace_id", abort.NamespaceID, "final", abort.Final, "reason", abort.Reason)
 		}
 	}
 }
 
 // moveScheduler decides the move controller's commands. It holds only timers, which a new leader starts afresh.
 type moveScheduler struct {
-	term                 uint64
 	stallMax, blockedMax time.Duration
 	timers, previous     map[moveStage]moveTimer // Those of this step and the one before. A timer that a step doesn't use is dropped.
 }

@@ -8,9 +8,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/internal/cluster/region"
+	"github.com/atolldb/atoll/metadata/internal/leadership"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -27,17 +27,20 @@ type nodeArrivals map[string]map[placement.ShardID]bool
 
 // runArrivalConfirmation releases the stale copies that wait for standby regions, while this node is the Raft leader.
 func (c *Controller) runArrivalConfirmation(ctx context.Context) {
-	for range retry.Ticks(ctx, arrivalsEvery) {
-		term, ok := c.leaderTerm()
-		if !ok {
-			continue
+	loop := leadership.Loop{Node: c.loopNode(), Interval: arrivalsEvery, Periodic: true}
+	loop.Run(ctx, func(term *leadership.Term) {
+		for term.Next() {
+			c.confirmArrivals(ctx, term.Number)
 		}
-		state := c.node.State()
-		for namespaces := range slices.Chunk(slices.Collect(state.UnconfirmedNamespaces()), arrivalsBatch) {
-			command := planConfirmation(state, namespaces, c.collectArrivals(ctx, state, namespaces))
-			if len(command.Arrivals) > 0 {
-				c.propose(ctx, term, command)
-			}
+	})
+}
+
+func (c *Controller) confirmArrivals(ctx context.Context, term uint64) {
+	state := c.node.State()
+	for namespaces := range slices.Chunk(slices.Collect(state.UnconfirmedNamespaces()), arrivalsBatch) {
+		command := planConfirmation(state, namespaces, c.collectArrivals(ctx, state, namespaces))
+		if len(command.Arrivals) > 0 {
+			c.propose(ctx, term, command)
 		}
 	}
 }

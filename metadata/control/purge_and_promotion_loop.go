@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/internal/cluster/retention"
 	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/metadata/internal/leadership"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -32,22 +33,12 @@ func (c *Controller) Run(ctx context.Context) {
 	wg.Go(func() { c.runRestoredNamespaceAssignment(ctx) })
 	wg.Go(func() { c.runRanking(ctx) })
 	wg.Go(func() { c.runUsageArchive(ctx) })
-	for ctx.Err() == nil {
-		c.mu.Lock()
-		reported := c.reported
-		c.mu.Unlock()
-		changed, leader := c.node.Feed().Changed(), c.node.LeaderChanged()
-		if term, ok := c.leaderTerm(); ok {
-			c.stepPromotionsAndPurges(ctx, term)
+	loop := leadership.Loop{Node: c.loopNode(), Interval: tick, StateChanged: c.node.Feed().Changed, Signal: c.reported.Next}
+	loop.Run(ctx, func(term *leadership.Term) {
+		for term.Next() {
+			c.stepPromotionsAndPurges(ctx, term.Number)
 		}
-		select {
-		case <-ctx.Done():
-		case <-reported:
-		case <-changed:
-		case <-leader:
-		case <-time.After(tick):
-		}
-	}
+	})
 }
 
 // stepPromotionsAndPurges runs one iteration of the controllers that act on the data nodes' status reports. Their proposals are valid only

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/internal/cluster/placement"
+	"github.com/atolldb/atoll/metadata/internal/leadership"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -19,32 +19,44 @@ const (
 // runRestoredNamespaceAssignment gives each namespace of a restored cluster to the group with its newest copy, and lists the
 // other copies as stale, while this node is the Raft leader.
 func (c *Controller) runRestoredNamespaceAssignment(ctx context.Context) {
-	var unsettled []uint64 // The shards that had Placement.restored when the term began.
-	var searched uint64    // The Raft term in which unsettled was filled.
-	for range retry.Ticks(ctx, settleEvery) {
-		term, ok := c.leaderTerm()
-		state := c.node.State()
-		if !ok || !state.RestoredFromBackups() {
-			continue
-		}
-		if searched != term {
-			searched, unsettled = term, nil
-			for n := range state.AllNamespaces() {
-				for _, s := range placement.AllShards(n) {
-					unsettled = append(unsettled, uint64(s.ID))
-				}
+	loop := leadership.Loop{Node: c.loopNode(), Interval: settleEvery, Periodic: true}
+	loop.Run(ctx, func(term *leadership.Term) {
+		var unsettled []uint64 // The shards that have Placement.restored. Each term searches all shards only once.
+		searched := false
+		for term.Next() {
+			state := c.node.State()
+			if !state.RestoredFromBackups() {
+				continue
+			}
+			if !searched {
+				unsettled = allShardIDs(state)
+				searched = true
+			}
+			unsettled = slices.DeleteFunc(unsettled, func(id uint64) bool { return state.Shard(placement.ShardID(id)).Placement.GetRestored() == nil })
+			if len(unsettled) > 0 {
+				c.assignRestored(ctx, term.Number, state, unsettled)
 			}
 		}
-		unsettled = slices.DeleteFunc(unsettled, func(id uint64) bool { return state.Shard(placement.ShardID(id)).Placement.GetRestored() == nil })
-		if len(unsettled) == 0 {
-			continue
+	})
+}
+
+func allShardIDs(state *raftfsm.State) (ids []uint64) {
+	for n := range state.AllNamespaces() {
+		for _, s := range placement.AllShards(n) {
+			ids = append(ids, uint64(s.ID))
 		}
-		for _, command := range settleRestored(state, c.localReports(&atollpb.ReportsRequest{}), unsettled, time.Now()) {
-			if assign, ok := command.(*raftfsm.AssignNamespace); c.propose(ctx, term, command) && ok && assign.Group != 0 {
-				s := state.Shard(placement.ShardID(assign.ID))
-				c.log.Warn("assigned a namespace that was moving at the end of the backups to the group with its newest complete copy",
-					"namespace", s.Tenant.Name, "group", assign.Group, "owner_in_backup", s.Owner(), "shard_id", s.ID)
-			}
+	}
+	return ids
+}
+
+func (c *Controller) assignRestored(ctx context.Context, term uint64, state *raftfsm.State, unsettled []uint64) {
+	for _, command := range settleRestored(state, c.localReports(&atollpb.ReportsRequest{}), unsettled, time.Now()) {
+		applied := c.propose(ctx, term, command)
+		assign, isAssignment := command.(*raftfsm.AssignNamespace)
+		if applied && isAssignment && assign.Group != 0 {
+			s := state.Shard(placement.ShardID(assign.ID))
+			c.log.Warn("assigned a namespace that was moving at the end of the backups to the group with its newest complete copy",
+				"namespace", s.Tenant.Name, "group", assign.Group, "owner_in_backup", s.Owner(), "shard_id", s.ID)
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/leadership"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -127,26 +128,17 @@ func isEarlierVoter(b control.Behind) bool {
 // runTerms gives each of this node's terms as the leader a segment at once. Until then, a voter with entries that the leader
 // lacks couldn't tell it from a leader that has yet to apply them.
 func (s *Service) runTerms(ctx context.Context) {
-	for ctx.Err() == nil {
-		changed := s.node.LeaderChanged()
-		if err := s.beginTerm(ctx); err != nil {
-			s.log.Debug("can't begin the term's segment", "err", err)
+	loop := leadership.Loop{Node: s.node, Interval: probeEvery, ReadFirst: true}
+	loop.Run(ctx, func(term *leadership.Term) {
+		for term.Next() {
+			if err := s.beginTerm(ctx, term.Number); err != nil {
+				s.log.Debug("can't begin the term's segment", "err", err)
+			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-changed:
-		case <-time.After(probeEvery):
-		}
-	}
+	})
 }
 
-func (s *Service) beginTerm(ctx context.Context) error {
-	if _, ready := s.node.ReadyLeaderTerm(); !ready {
-		if leads, err := s.CatchUp(ctx); !leads || err != nil {
-			return err
-		}
-	}
-	term, _ := s.node.ReadyLeaderTerm()
+func (s *Service) beginTerm(ctx context.Context, term uint64) error {
 	cluster := s.node.State().Cluster()
 	if !feature.Lineage.EnabledAt(cluster.GetFormatVersion()) || len(cluster.MetadataNodes) == 1 || cluster.Lineage.GetTerm() == term {
 		return nil

@@ -24,6 +24,7 @@ import (
 	"github.com/atolldb/atoll/internal/cluster/region"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/leadership"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -38,28 +39,26 @@ const (
 // Run advances the switch in progress whenever the node is the Raft leader, until ctx ends.
 func Run(ctx context.Context, node *consensus.Node, groups *control.Controller, log *slog.Logger) {
 	observer := Observer{Node: node, Control: groups}
-	c := &controller{}
-	for ctx.Err() == nil {
-		changed := node.Feed().Changed()
-		state := node.State()
-		switching := state.Cluster().GetRegions().GetSwitching()
-		if switching == nil {
-			select {
-			case <-ctx.Done():
-			case <-changed:
+	loop := leadership.Loop{Node: node, Interval: roundInterval, StateChanged: node.Feed().Changed}
+	loop.Run(ctx, func(term *leadership.Term) {
+		var c *controller
+		for term.Next() {
+			state := node.State()
+			switching := state.Cluster().GetRegions().GetSwitching()
+			if switching == nil {
+				continue
 			}
-			continue
-		}
-		if term, leads := node.ReadyLeaderTerm(); leads {
-			if c.term != term || c.revision != switching.Revision {
-				c = &controller{node: node, observer: observer, log: log, term: term, revision: switching.Revision, attempts: map[uint32]attempts{}}
+			if c == nil || c.revision != switching.Revision {
+				c = &controller{node: node, observer: observer, log: log, term: term.Number, revision: switching.Revision, attempts: map[uint32]attempts{}}
 			}
 			if err := c.advance(ctx, state); err != nil {
 				log.Debug("a step of the region switch had no effect", "err", err)
 			}
+			// A round changes the state itself, so changes must not shorten the pause between two rounds.
+			retry.Sleep(ctx, roundInterval)
+			term.WakeAfter(0)
 		}
-		retry.Sleep(ctx, roundInterval)
-	}
+	})
 }
 
 // controller lives for one Raft term, and one direction of one switch.
