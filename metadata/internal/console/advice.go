@@ -3,8 +3,10 @@ package console
 import (
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -69,11 +71,15 @@ func loadVerdict(ctx context.Context, r *request) (verdict, error) {
 	callers := map[string]*adminapi.Caller{"": r.Caller} // By namespace, because the user's rights may differ between them.
 	for _, p := range diagnosis.Problems {
 		row := problemRow{ClusterProblem: p}
-		switch kind, name, _ := strings.Cut(p.Subject, " "); kind {
-		case "namespace":
-			row.Namespace, row.Shard, _ = strings.Cut(name, " shard ") // A name has no spaces.
-		case "node":
-			row.Node = name
+		about := subject.Parse(p.Subject)
+		switch about.Kind {
+		case subject.KindNamespace:
+			row.Namespace = about.Name
+		case subject.KindShard:
+			row.Namespace = about.Name
+			row.Shard = strconv.FormatUint(about.ID, 10)
+		case subject.KindDataNode:
+			row.Node = about.Name
 		}
 		for _, m := range byCode[p.Code] {
 			if p.Subject == "" { // The entry only counts the problems that are not listed.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/internal/cluster/drill"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -24,49 +25,49 @@ func (f *finder) checkBackups() {
 		if control.BackupsStopped(f.State, id, reports[id]) {
 			continue
 		}
-		subject := "backups"
+		about := subject.Backups()
 		if len(groups) > 1 {
-			subject = fmt.Sprintf("backups of group %d", id)
+			about = subject.GroupBackups(id)
 		}
-		f.checkGroupBackups(subject, plan, reports[id])
+		f.checkGroupBackups(about, plan, reports[id])
 	}
 }
 
-func (f *finder) checkGroupBackups(subject string, plan *atollpb.BackupSchedule, reports []control.Report) {
+func (f *finder) checkGroupBackups(about subject.Ref, plan *atollpb.BackupSchedule, reports []control.Report) {
 	node, s := control.BackupState(reports)
 	if !s.Tends {
 		if f.Now.Sub(time.UnixMilli(plan.SetMs)) > backupStartMax {
-			f.addProblem(notReported, subject, "no data node is assigned to make the backups", "a serving data node takes over within seconds; if none does, see the metadata leader's log")
+			f.addProblem(notReported, about, "no data node is assigned to make the backups", "a serving data node takes over within seconds; if none does, see the metadata leader's log")
 		}
 		return
 	}
 	if s.TakenOver {
-		f.addTakenOver(subject, plan.Place)
+		f.addTakenOver(about, plan.Place)
 		return
 	}
 	if s.Error != "" && s.Error != s.PruneError {
-		f.addProblem(backupFailing, subject, "the last attempt failed on node "+node+": "+s.Error, "fix the backup storage or its credentials, then run atoll backup run")
+		f.addProblem(backupFailing, about, "the last attempt failed on node "+node+": "+s.Error, "fix the backup storage or its credentials, then run atoll backup run")
 	}
 	if s.PruneError != "" {
-		f.addProblem(backupUnprunable, subject, "old backups can't be removed, so the storage keeps growing: "+s.PruneError, "fix the cause, then run atoll backup run")
+		f.addProblem(backupUnprunable, about, "old backups can't be removed, so the storage keeps growing: "+s.PruneError, "fix the cause, then run atoll backup run")
 	}
 	if len(s.Damaged) > 0 {
-		f.addProblem(backupDamaged, subject, fmt.Sprintf("backup %s has damaged objects, such as %s", s.Verified, s.Damaged[0]), "make a new backup with atoll backup run, then check it with atoll backup verify")
+		f.addProblem(backupDamaged, about, fmt.Sprintf("backup %s has damaged objects, such as %s", s.Verified, s.Damaged[0]), "make a new backup with atoll backup run, then check it with atoll backup verify")
 	}
 	if _, overdue := control.BackupAge(plan, s, f.Now); overdue {
 		newest := "no backup is known"
 		if s.LastMs != 0 {
 			newest = "the newest backup is " + rounded(f.Now.Sub(time.UnixMilli(s.LastMs))) + " old"
 		}
-		f.addProblem(backupOverdue, subject, newest+", and one is due every "+rounded(millis(plan.EveryMs)), "run atoll backup run, which makes a backup or reports why it can't")
+		f.addProblem(backupOverdue, about, newest+", and one is due every "+rounded(millis(plan.EveryMs)), "run atoll backup run, which makes a backup or reports why it can't")
 	}
 }
 
 // addTakenOver reports a destination that a promoted region has marked. The way on is a new one: the other region's epochs supersede this
 // cluster's there, and restores could not tell the two histories apart.
-func (f *finder) addTakenOver(subject, destination string) {
+func (f *finder) addTakenOver(about subject.Ref, destination string) {
 	next := drill.NextDestination(destination)
-	f.addProblem(backupFailing, subject,
+	f.addProblem(backupFailing, about,
 		"no backups are made, because a standby region was promoted without contact to this one, and has taken over "+destination,
 		"if that was a drill, run atoll backup schedule --to "+next+", and restore from there, because the former destination ends with the drill's data; "+
 			"if the promotion was real, repair the link to the promoted region")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -21,7 +22,7 @@ const (
 
 func (f *finder) checkVoters() {
 	for _, v := range f.Voters {
-		subject := "metadata node " + v.ID
+		about := subject.MetadataNode(v.ID)
 		restart := "start it or, if it is running, check its network and the volume of its --data-dir: " +
 			"changes and failovers need a majority of the metadata nodes. If it is permanently gone, run atoll meta remove " + v.ID
 		if v.NonVoter {
@@ -30,21 +31,21 @@ func (f *finder) checkVoters() {
 		}
 		switch {
 		case v.Silent > 0:
-			f.addProblem(metadataNodeDown, subject, "has not answered the leader for "+rounded(v.Silent), restart)
+			f.addProblem(metadataNodeDown, about, "has not answered the leader for "+rounded(v.Silent), restart)
 		case !v.Reached:
-			f.addProblem(metadataNodeDown, subject, "does not answer", restart)
+			f.addProblem(metadataNodeDown, about, "does not answer", restart)
 		case v.Health == nil:
-			f.addProblem(notReported, subject, "runs an earlier release, which does not report its disk and certificates", "upgrade it")
+			f.addProblem(notReported, about, "runs an earlier release, which does not report its disk and certificates", "upgrade it")
 		case v.Health.Stopped != "":
-			f.addProblem(metadataNodeDown, subject, "is out of service: "+v.Health.Stopped,
+			f.addProblem(metadataNodeDown, about, "is out of service: "+v.Health.Stopped,
 				"read its log and check the volume of its --data-dir; it returns by itself when its disk responds again, and needs a restart after other faults")
 		case v.Health.DiskFull:
-			f.addProblem(metadataDiskFull, subject, "its disk is full, so it can't store changes", "grow the volume of its --data-dir, or free space there")
+			f.addProblem(metadataDiskFull, about, "its disk is full, so it can't store changes", "grow the volume of its --data-dir, or free space there")
 		}
-		f.checkCertificates(subject, v.Health.GetCertificates())
+		f.checkCertificates(about, v.Health.GetCertificates())
 	}
 	if len(f.votingNodes()) == 2 && !f.isSwitchingRegions() {
-		f.addProblem(twoMetadataNodes, "", "there are two metadata nodes, and the loss of either stops changes and failovers",
+		f.addProblem(twoMetadataNodes, subject.Cluster(), "there are two metadata nodes, and the loss of either stops changes and failovers",
 			"add a third (atoll node invite --role meta), or remove one (atoll meta remove)")
 	}
 }
@@ -54,22 +55,22 @@ func (f *finder) votingNodes() []Voter {
 	return slices.DeleteFunc(slices.Clone(f.Voters), func(v Voter) bool { return v.NonVoter })
 }
 
-func (f *finder) checkCertificates(subject string, list []*atollpb.CertificateLife) {
+func (f *finder) checkCertificates(about subject.Ref, list []*atollpb.CertificateLife) {
 	for _, c := range list {
 		action := "replace the certificate and key files that --" + c.Port + "-tls-cert and --" + c.Port + "-tls-key name: the node reloads them without a restart"
 		if c.Port == "cluster" {
 			action = "see the node's log for why it can't renew the certificate; if the certificate expires, the node needs a new join token (atoll node invite --for ID)"
 		}
-		f.checkExpiry(subject, "its "+c.Port+" certificate", time.UnixMilli(c.NotAfterMs), millis(c.NotAfterMs-c.NotBeforeMs)/certificateLifeShare, action)
+		f.checkExpiry(about, "its "+c.Port+" certificate", time.UnixMilli(c.NotAfterMs), millis(c.NotAfterMs-c.NotBeforeMs)/certificateLifeShare, action)
 	}
 }
 
-func (f *finder) checkExpiry(subject, what string, notAfter time.Time, notice time.Duration, action string) {
+func (f *finder) checkExpiry(about subject.Ref, what string, notAfter time.Time, notice time.Duration, action string) {
 	switch left := notAfter.Sub(f.Now); {
 	case left < 0:
-		f.addProblem(certificateExpired, subject, what+" expired "+rounded(-left)+" ago", action)
+		f.addProblem(certificateExpired, about, what+" expired "+rounded(-left)+" ago", action)
 	case left < notice:
-		f.addProblem(certificateExpires, subject, what+" expires in "+rounded(left), action)
+		f.addProblem(certificateExpires, about, what+" expires in "+rounded(left), action)
 	}
 }
 
@@ -79,15 +80,15 @@ func (f *finder) checkAuthority() {
 		return
 	}
 	if a.Next != nil {
-		f.addProblem(authorityRotation, "", "the certificate authority is being replaced, and the old one is still trusted",
+		f.addProblem(authorityRotation, subject.Cluster(), "the certificate authority is being replaced, and the old one is still trusted",
 			"atoll tls show lists the nodes that have yet to renew; then run atoll tls finish")
 	}
 	cert, err := x509.ParseCertificate(a.Cert)
 	if err != nil {
-		f.addProblem(notReported, "", "the certificate authority can't be read: "+err.Error(), "see atoll tls show")
+		f.addProblem(notReported, subject.Cluster(), "the certificate authority can't be read: "+err.Error(), "see atoll tls show")
 		return
 	}
-	f.checkExpiry("", "the certificate authority", cert.NotAfter, authorityNotice, "run atoll tls renew, then atoll tls finish")
+	f.checkExpiry(subject.Cluster(), "the certificate authority", cert.NotAfter, authorityNotice, "run atoll tls renew, then atoll tls finish")
 }
 
 func (f *finder) isUpgradeHeld() bool {
@@ -102,7 +103,7 @@ func (f *finder) checkUpgrade() {
 	held := f.isUpgradeHeld()
 	if len(f.Behind) == 0 {
 		if held {
-			f.addProblem(upgradePending, "", fmt.Sprintf("the upgrade is held at format version %d: all nodes are upgraded, and can still return to the earlier release", f.State.Format()),
+			f.addProblem(upgradePending, subject.Cluster(), fmt.Sprintf("the upgrade is held at format version %d: all nodes are upgraded, and can still return to the earlier release", f.State.Format()),
 				"run atoll upgrade finish, which can't be undone: newer features are refused until then")
 		}
 		return
@@ -117,6 +118,6 @@ func (f *finder) checkUpgrade() {
 	if held {
 		afterwards = "the upgrade is held, so run atoll upgrade finish afterwards"
 	}
-	f.addProblem(upgradePending, "", fmt.Sprintf("the cluster stays at format version %d because these nodes are down or run an earlier release: %s", f.State.Format(), strings.Join(ids, ", ")),
+	f.addProblem(upgradePending, subject.Cluster(), fmt.Sprintf("the cluster stays at format version %d because these nodes are down or run an earlier release: %s", f.State.Format(), strings.Join(ids, ", ")),
 		"upgrade, start or remove these nodes: newer features are refused until then; "+afterwards)
 }

@@ -13,7 +13,8 @@ import (
 // the other copies, only if the groups that may have a better copy have reported.
 func (f *finder) checkNamespaceCopies(s raftfsm.Shard) {
 	c := control.CopiesOfShard(f.State, f.Reports, s)
-	subject, owner := shardSubject(s), s.Owner()
+	about := shardSubject(s)
+	owner := s.Owner()
 	newest, conflict := placement.Newest(c.ByGroup)
 	assign := fmt.Sprintf("atoll ns assign %s --to ", shardArguments(s))
 	missing, unknown := c.UnreportedGroups(s.Placement), ""
@@ -28,13 +29,13 @@ func (f *finder) checkNamespaceCopies(s raftfsm.Shard) {
 	switch automatic := control.PlanRestored(s, c); {
 	case c.Adopting, automatic != nil && !c.Refused:
 	case automatic != nil:
-		f.addProblem(namespaceRefused, subject, fmt.Sprintf("%s; group %d has the newest complete copy", refused, automatic.Group), "wait a few seconds: the metadata leader assigns it to that group")
+		f.addProblem(namespaceRefused, about, fmt.Sprintf("%s; group %d has the newest complete copy", refused, automatic.Group), "wait a few seconds: the metadata leader assigns it to that group")
 	case slices.Contains(missing, owner):
 		if len(c.Stray) > 0 {
-			f.addProblem(strayCopy, subject, fmt.Sprintf("is in group %d, and the groups %v keep copies that may be the only ones%s", owner, c.Stray, unknown), bringBack)
+			f.addProblem(strayCopy, about, fmt.Sprintf("is in group %d, and the groups %v keep copies that may be the only ones%s", owner, c.Stray, unknown), bringBack)
 		}
 	case c.Refused && len(missing) > 0:
-		f.addProblem(namespaceRefused, subject, refused+", and another group may have the newest copy"+unknown, bringBack)
+		f.addProblem(namespaceRefused, about, refused+", and another group may have the newest copy"+unknown, bringBack)
 	case c.HasChildren:
 		f.reportChildren(s, c, unknown)
 	case conflict != nil:
@@ -42,21 +43,21 @@ func (f *finder) checkNamespaceCopies(s raftfsm.Shard) {
 		for _, g := range conflict {
 			move = max(move, c.ByGroup[g].Move)
 		}
-		f.addProblem(namespaceConflict, subject, fmt.Sprintf("has copies in the groups %v, and any of them may have its latest writes, depending on how move %d ended; its owner is group %d%s", conflict, move, owner, unknown),
+		f.addProblem(namespaceConflict, about, fmt.Sprintf("has copies in the groups %v, and any of them may have its latest writes, depending on how move %d ended; its owner is group %d%s", conflict, move, owner, unknown),
 			fmt.Sprintf("atoll ns suspend %s, find the current copy as docs/reference/groups.md#when-copies-conflict describes, then %sGROUP --force and atoll ns resume %[1]s", s.Tenant.Name, assign))
 	case c.Refused && newest != 0:
-		f.addProblem(namespaceRefused, subject, fmt.Sprintf("%s; group %d has the newest complete copy", refused, newest), fmt.Sprint(assign, newest))
+		f.addProblem(namespaceRefused, about, fmt.Sprintf("%s; group %d has the newest complete copy", refused, newest), fmt.Sprint(assign, newest))
 	case c.Refused && control.SourceOfMissingShard(f.State, f.Reports, s) != nil:
-		f.addProblem(namespaceRefused, subject, refused+", and only the shard that it was split from has a copy",
+		f.addProblem(namespaceRefused, about, refused+", and only the shard that it was split from has a copy",
 			fmt.Sprintf("to get its keys back as they were before the split, run atoll ns restore %s --missing-shards", s.Tenant.Name))
 	case c.Refused:
-		f.addProblem(namespaceRefused, subject, refused+", and no group has a complete copy",
+		f.addProblem(namespaceRefused, about, refused+", and no group has a complete copy",
 			fmt.Sprintf("restore the group that had it, or accept an empty namespace: %s%d --begin-empty", assign, owner))
 	case len(c.Stray) > 0:
-		f.addProblem(strayCopy, subject, fmt.Sprintf("is in group %d, and the groups %v keep copies that the metadata doesn't list%s", owner, c.Stray, unknown),
+		f.addProblem(strayCopy, about, fmt.Sprintf("is in group %d, and the groups %v keep copies that the metadata doesn't list%s", owner, c.Stray, unknown),
 			fmt.Sprintf("to discard those copies, run %s%d", assign, owner))
 	case len(c.Orphans) > 0:
-		f.addProblem(strayCopy, subject, fmt.Sprintf("has %d copies left over from splits, which the metadata doesn't list%s", len(c.Orphans), unknown),
+		f.addProblem(strayCopy, about, fmt.Sprintf("has %d copies left over from splits, which the metadata doesn't list%s", len(c.Orphans), unknown),
 			fmt.Sprintf("to discard those copies, run %s%d", assign, owner))
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -60,7 +61,7 @@ func Find(in Input) []adminapi.ClusterProblem {
 		}
 	}
 	if f.checkWitnesses() { // Advice that is derived from outdated metadata could discard the newest data.
-		return f.found
+		return f.problems()
 	}
 	f.checkRegions()
 	f.checkActiveRegion()
@@ -90,8 +91,8 @@ func Find(in Input) []adminapi.ClusterProblem {
 	for i, k := range Kinds() {
 		order[k.Code] = i
 	}
-	slices.SortStableFunc(f.found, func(a, b adminapi.ClusterProblem) int { return cmp.Compare(order[a.Code], order[b.Code]) })
-	return f.found
+	slices.SortStableFunc(f.found, func(a, b problem) int { return cmp.Compare(order[a.Code], order[b.Code]) })
+	return f.problems()
 }
 
 // Summarize derives the overall verdict from the result of Find, and lists at most listedMax problems of each code.
@@ -122,11 +123,27 @@ type finder struct {
 	standbys standbyStatus
 
 	stalledRegion string // The active region, if the disks of its metadata nodes keep it from committing.
-	found         []adminapi.ClusterProblem
+	found         []problem
 }
 
-func (f *finder) addProblem(k Kind, subject, summary, action string) {
-	f.found = append(f.found, adminapi.ClusterProblem{Code: k.Code, Severity: k.Severity, Subject: subject, Summary: summary, Action: action})
+// problem is a problem that has been found. Later checks decide by its subject, which becomes text only in the result.
+type problem struct {
+	Kind
+	about   subject.Ref
+	summary string
+	action  string
+}
+
+func (f *finder) addProblem(k Kind, about subject.Ref, summary, action string) {
+	f.found = append(f.found, problem{Kind: k, about: about, summary: summary, action: action})
+}
+
+// problems returns what has been found, as the admin API shows it.
+func (f *finder) problems() (list []adminapi.ClusterProblem) {
+	for _, p := range f.found {
+		list = append(list, adminapi.ClusterProblem{Code: p.Code, Severity: p.Severity, Subject: p.about.String(), Summary: p.summary, Action: p.action})
+	}
+	return list
 }
 
 // rounded formats a duration for a message.

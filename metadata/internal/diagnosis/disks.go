@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/internal/base/units"
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -19,7 +20,7 @@ const (
 	forecastMax    = 24 * time.Hour
 )
 
-func (f *finder) checkDisk(subject string, r control.Report) {
+func (f *finder) checkDisk(about subject.Ref, r control.Report) {
 	fullIn := millis(r.Disk.GetFullInMs())
 	horizon := min(forecastFactor*millis(r.Disk.GetGrowingMs()), forecastMax)
 	kind := diskLow
@@ -52,7 +53,7 @@ func (f *finder) checkDisk(subject string, r control.Report) {
 	if slices.ContainsFunc(r.Disk.GetHolders(), func(h *atollpb.DiskHolder) bool { return h.Kind == "saves" }) {
 		action += "; the saves in data/saves also hold files that the table counts as data, and make the disk count as full earlier"
 	}
-	f.addProblem(kind, subject, summary, action)
+	f.addProblem(kind, about, summary, action)
 }
 
 // describeHolders lists what keeps a node's disk space from being freed.

@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"fmt"
 
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -19,7 +20,7 @@ func (f *finder) checkHousekeeping(node string) {
 		}
 		reported[n.Id] = true
 		summary := fmt.Sprintf("%s fails on node %s, and is retried: %s", failure.Task, node, failure.Error)
-		f.addProblem(housekeepingFailing, "namespace "+n.Name, summary,
+		f.addProblem(housekeepingFailing, subject.Namespace(n.Name), summary,
 			"if data can't be read, check the node's disk; if memory is short, raise the node's --memory or drop search indexes; otherwise see its log output")
 	}
 }

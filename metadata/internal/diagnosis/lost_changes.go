@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
 	"github.com/atolldb/atoll/metadata/internal/region/lockout"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -14,10 +15,10 @@ func (f *finder) checkLostChanges() {
 		action = "repeat this change if you still want it, but dismiss the list only when the locked-out clients have new tokens"
 	}
 	if lost.GetIncomplete() {
-		f.addProblem(lostChanges, "", "the promotion has lost more changes than can be listed: the logs of the metadata nodes have all", action)
+		f.addProblem(lostChanges, subject.Cluster(), "the promotion has lost more changes than can be listed: the logs of the metadata nodes have all", action)
 	}
 	for _, change := range others {
-		f.addProblem(lostChanges, "", change, action)
+		f.addProblem(lostChanges, subject.Cluster(), change, action)
 	}
 }
 
@@ -32,20 +33,20 @@ func (f *finder) checkLockouts(changes []string) (others []string) {
 			continue
 		}
 		if l.HasExpired(f.Now) || namespace.GetState() != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
-			others = append(others, lockout.Loss(change)+", and would no longer work anyway")
+			others = append(others, l.Loss+", and would no longer work anyway")
 			continue
 		}
 		access := lockout.Lockout{NamespaceID: l.NamespaceID, Flags: l.Flags} // A replacement counts whatever its expiry.
 		needed[access]++
 		if needed[access] <= l.Replacements(f.State) {
-			others = append(others, lockout.Loss(change)+", and has been replaced by a new one")
+			others = append(others, l.Loss+", and has been replaced by a new one")
 			continue
 		}
 		action := "run " + l.Command(namespace.Name, f.Now) + ", and give its secret to the clients; with --secret, it gets the one that they have already"
 		if namespace.Id == f.State.Cluster().GetDefaultNamespaceId() {
 			action += ". If no admin token is left, run atoll token recover on a metadata node's machine"
 		}
-		f.addProblem(lostChanges, "namespace "+namespace.Name, change, action)
+		f.addProblem(lostChanges, subject.Namespace(namespace.Name), change, action)
 	}
 	return others
 }

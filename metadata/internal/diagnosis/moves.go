@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -41,11 +42,11 @@ func (f *finder) checkMoves() {
 }
 
 // shardSubject returns the subject of a problem with a shard.
-func shardSubject(s raftfsm.Shard) string {
+func shardSubject(s raftfsm.Shard) subject.Ref {
 	if s.IsRoot() {
-		return "namespace " + s.Tenant.Name
+		return subject.Namespace(s.Tenant.Name)
 	}
-	return fmt.Sprintf("namespace %s shard %d", s.Tenant.Name, s.ID)
+	return subject.Shard(s.Tenant.Name, uint64(s.ID))
 }
 
 // shardArguments returns the arguments that name a shard on the command line.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -62,10 +63,12 @@ func stateText(r control.Report) string {
 }
 
 func (f *finder) checkNode(id string) {
-	subject, r, g := "node "+id, f.reports[id], f.State.GroupOfNode(id)
+	about := subject.DataNode(id)
+	r := f.reports[id]
+	g := f.State.GroupOfNode(id)
 	switch {
 	case f.memberState(id).GetStalledMs() > 0: // Its reports may have stopped too.
-		f.addProblem(diskStalled, subject, "its disk has hung or crawled for "+rounded(millis(f.memberState(id).StalledMs)),
+		f.addProblem(diskStalled, about, "its disk has hung or crawled for "+rounded(millis(f.memberState(id).StalledMs)),
 			"check the volume of its --data-dir; the node rejoins by itself when the disk has recovered")
 		return
 	case f.isDown(id):
@@ -79,30 +82,30 @@ func (f *finder) checkNode(id string) {
 		if f.State.IsGroupDrained(g.GetId()) {
 			action = fmt.Sprintf("group %d is drained, so remove its nodes, the primary last: atoll node remove %s", g.Id, id)
 		}
-		f.addProblem(nodeDown, subject, summary, action)
+		f.addProblem(nodeDown, about, summary, action)
 		return
 	case !f.hasReported(id):
-		f.addProblem(notReported, subject, "has not reported to this metadata leader yet", "try again in a few seconds")
+		f.addProblem(notReported, about, "has not reported to this metadata leader yet", "try again in a few seconds")
 		return
 	case id == g.GetPrimary(): // checkPrimary checks the primary's state
 	case !f.isServing(id):
-		f.addProblem(nodeNotServing, subject, "is "+stateText(r), "if the node is starting or in a full sync, wait until it has finished; otherwise see its log")
+		f.addProblem(nodeNotServing, about, "is "+stateText(r), "if the node is starting or in a full sync, wait until it has finished; otherwise see its log")
 	default:
 		f.checkReplica(id, g)
 	}
-	f.checkReachable(subject, id)
-	f.checkStore(subject, r)
-	f.checkCertificates(subject, r.Health.GetCertificates())
-	f.checkLagAndSkew(subject, r)
+	f.checkReachable(about, id)
+	f.checkStore(about, r)
+	f.checkCertificates(about, r.Health.GetCertificates())
+	f.checkLagAndSkew(about, r)
 }
 
 // checkReachable reports a running node that the metadata leader or other data nodes can't connect to.
-func (f *finder) checkReachable(subject, id string) {
+func (f *finder) checkReachable(about subject.Ref, id string) {
 	action := "check the firewall and the address that it advertises, " + f.State.Node(id).GetClusterAddr()
 	liveMax := f.TimeoutScale.Scale(control.LiveMax)
 	if contact, since := f.contactState(id); since > liveMax && since > f.reports[id].Age+liveMax &&
 		(contact == atollpb.Contact_CONTACT_REFUSED || contact == atollpb.Contact_CONTACT_SILENT) {
-		f.addProblem(nodeUnreachable, subject, "sends reports, but the metadata leader can't connect to it, so it can't take part in a failover", action)
+		f.addProblem(nodeUnreachable, about, "sends reports, but the metadata leader can't connect to it, so it can't take part in a failover", action)
 		return
 	}
 	if id != f.State.GroupOfNode(id).GetPrimary() { // Sessions only go to primaries.
@@ -116,13 +119,13 @@ func (f *finder) checkReachable(subject, id string) {
 	}
 	if len(callers) > 0 {
 		slices.Sort(callers)
-		f.addProblem(nodeUnreachable, subject, "is a primary that these nodes can't connect to, so their clients get TRYAGAIN: "+strings.Join(callers, ", "), action)
+		f.addProblem(nodeUnreachable, about, "is a primary that these nodes can't connect to, so their clients get TRYAGAIN: "+strings.Join(callers, ", "), action)
 	}
 }
 
-func (f *finder) checkStore(subject string, r control.Report) {
+func (f *finder) checkStore(about subject.Ref, r control.Report) {
 	if r.LostKeys > 0 {
-		f.addProblem(lostWrites, subject, fmt.Sprintf("holds %d keys whose writes were lost in a failover", r.LostKeys),
+		f.addProblem(lostWrites, about, fmt.Sprintf("holds %d keys whose writes were lost in a failover", r.LostKeys),
 			"inspect them with atoll lost show "+r.NodeId+", then run atoll lost restore or atoll lost remove")
 	}
 	h := r.Health
@@ -131,34 +134,34 @@ func (f *finder) checkStore(subject string, r control.Report) {
 		if r.Note != "" {
 			summary += "; it is " + stateText(r)
 		}
-		f.addProblem(notReported, subject, summary, "upgrade it")
+		f.addProblem(notReported, about, summary, "upgrade it")
 		return
 	}
-	f.checkDisk(subject, r)
+	f.checkDisk(about, r)
 	if h.Damaged {
-		f.addProblem(damaged, subject, "found damaged data, and refuses writes", "if the node is a replica, it resyncs automatically; if it is the primary, "+
+		f.addProblem(damaged, about, "found damaged data, and refuses writes", "if the node is a replica, it resyncs automatically; if it is the primary, "+
 			"replace it with atoll group promote. Don't restart the node before that, and check its disk")
 	}
 	if h.DirectoryLost {
-		f.addProblem(directoryLost, subject, "its data directory was removed or replaced, so it refuses writes", "don't restart it: move the directory back, or promote a replica")
+		f.addProblem(directoryLost, about, "its data directory was removed or replaced, so it refuses writes", "don't restart it: move the directory back, or promote a replica")
 	}
 	if h.Differs != "" {
-		f.addProblem(copiesDiffer, subject, h.Differs, "the node's log lists the keys that differ; find out which node has the correct data, and resync the other node (see docs/reference/alerts.md#atollcopiesdiffer)")
+		f.addProblem(copiesDiffer, about, h.Differs, "the node's log lists the keys that differ; find out which node has the correct data, and resync the other node (see docs/reference/alerts.md#atollcopiesdiffer)")
 	}
 	if h.DivergedSaves > 0 {
-		f.addProblem(lostWrites, subject, fmt.Sprintf("keeps %d saves with writes that the primary lacks", h.DivergedSaves),
+		f.addProblem(lostWrites, about, fmt.Sprintf("keeps %d saves with writes that the primary lacks", h.DivergedSaves),
 			"copy what you need from data/saves/diverged-* (atoll server --from opens one), then remove them")
 	}
 }
 
-func (f *finder) checkLagAndSkew(subject string, r control.Report) {
+func (f *finder) checkLagAndSkew(about subject.Ref, r control.Report) {
 	for oldest := range f.State.Audit(r.ViewRevision) { // the first change that the node lacks
 		if lag := f.Now.Sub(oldest.At); lag > viewLagMax && r.ViewRevision > 0 && r.ViewRevision < f.State.Revision() {
-			f.addProblem(viewBehind, subject, "has not applied the metadata changes of the last "+rounded(lag)+", so revoked tokens may still work there", "check its log, and its network to the metadata nodes")
+			f.addProblem(viewBehind, about, "has not applied the metadata changes of the last "+rounded(lag)+", so revoked tokens may still work there", "check its log, and its network to the metadata nodes")
 		}
 		break
 	}
 	if skew := time.UnixMilli(r.TimeMs).Add(r.Age).Sub(f.Now).Abs(); r.TimeMs != 0 && skew > clockSkewMax {
-		f.addProblem(clockSkew, subject, "its clock differs from the metadata service's by "+rounded(skew), "synchronize the clocks, because the expiry of keys and tokens depends on them")
+		f.addProblem(clockSkew, about, "its clock differs from the metadata service's by "+rounded(skew), "synchronize the clocks, because the expiry of keys and tokens depends on them")
 	}
 }

@@ -3,9 +3,9 @@ package diagnosis
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
 	"github.com/atolldb/atoll/metadata/internal/region/regionstatus"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -55,7 +55,7 @@ func (f *finder) checkRegions() {
 			action += "They may hold the only copy of the writes that the promotion lost. "
 		}
 		action += "If the region is permanently gone, run atoll node remove and atoll meta remove"
-		f.addProblem(standbyUnreachable, "region "+r.Name, summary, action)
+		f.addProblem(standbyUnreachable, subject.Region(r.Name), summary, action)
 	}
 	if f.isSwitchingRegions() {
 		f.checkRegionSwitch(target)
@@ -88,15 +88,15 @@ func (f *finder) checkRegionSwitch(target adminapi.Region) {
 	if !switching.Aborting {
 		action += "; to reverse it, run atoll region switch " + switching.Target + " --abort"
 	}
-	f.addProblem(regionSwitchStuck, "region "+switching.Target,
+	f.addProblem(regionSwitchStuck, subject.Region(switching.Target),
 		cause+"; meanwhile replicated writes may wait for both regions, and no move begins", action)
 }
 
 // checkRegionIsComplete reports what a standby region lacks for a promotion, and the primaries that don't belong there.
 func (f *finder) checkRegionIsComplete(r adminapi.Region) {
-	subject := "region " + r.Name
+	about := subject.Region(r.Name)
 	if len(r.MetadataNodes) == 0 {
-		f.addProblem(standbyNoMetadata, subject, "has no metadata node, so it can't become the active region",
+		f.addProblem(standbyNoMetadata, about, "has no metadata node, so it can't become the active region",
 			"start one there: atoll meta --join ADDR --region "+r.Name)
 	}
 	var missing []string
@@ -105,12 +105,12 @@ func (f *finder) checkRegionIsComplete(r adminapi.Region) {
 		case adminapi.RegionGroupMissing:
 			missing = append(missing, fmt.Sprint("group ", g.ID))
 		case adminapi.RegionGroupPrimary:
-			f.addProblem(primaryInStandby, fmt.Sprint("group ", g.ID), "its primary is in the standby region "+r.Name+", so it depends on the link between the regions",
+			f.addProblem(primaryInStandby, subject.Group(g.ID), "its primary is in the standby region "+r.Name+", so it depends on the link between the regions",
 				"start a node of the group in the active region: it takes over once it is in sync")
 		}
 	}
 	if len(missing) > 0 {
-		f.addProblem(standbyMissing, subject, "has no node of "+listSome(missing)+", whose namespaces a promotion would leave without data",
+		f.addProblem(standbyMissing, about, "has no node of "+listSome(missing)+", whose namespaces a promotion would leave without data",
 			"start one there for each group: atoll data --join ADDR --group ID --region "+r.Name)
 	}
 }
@@ -129,7 +129,7 @@ func (f *finder) checkRetainedLogs(r adminapi.Region) {
 		}
 	}
 	if len(nodes) > 0 {
-		f.addProblem(standbyLogGone, "region "+r.Name, "the primaries no longer retain the log that these nodes lack, so each needs a full sync: "+listSome(nodes),
+		f.addProblem(standbyLogGone, subject.Region(r.Name), "the primaries no longer retain the log that these nodes lack, so each needs a full sync: "+listSome(nodes),
 			"bring the nodes back, and wait: the full syncs begin by themselves")
 	}
 }
@@ -154,7 +154,7 @@ func (f *finder) checkRegionLag(r adminapi.Region) {
 		}
 	}
 	if len(lagging) > 0 {
-		f.addProblem(standbyLagging, "region "+r.Name, listSome(lagging),
+		f.addProblem(standbyLagging, subject.Region(r.Name), listSome(lagging),
 			"wait for a full sync to finish; otherwise check the link to the primaries, and the standbys' disks and logs (atoll region list)")
 	}
 }
@@ -173,15 +173,11 @@ func (f *finder) describeLag(lagMs *int64) string {
 // foldStandbyProblems drops the problems of single nodes in an unreachable region, and makes warnings of the other standbys' critical
 // problems. Differing copies stay critical, because the wrong one may be the primary's.
 func (f *finder) foldStandbyProblems() {
-	concerns := func(p adminapi.ClusterProblem, nodes []string) bool {
-		id, isNode := strings.CutPrefix(strings.TrimPrefix(p.Subject, "metadata "), "node ")
-		return isNode && slices.Contains(nodes, id)
-	}
-	f.found = slices.DeleteFunc(f.found, func(p adminapi.ClusterProblem) bool { return concerns(p, f.standbys.unreachable) })
+	concerns := func(p problem, nodes []string) bool { return p.about.IsNode() && slices.Contains(nodes, p.about.Name) }
+	f.found = slices.DeleteFunc(f.found, func(p problem) bool { return concerns(p, f.standbys.unreachable) })
 	for i, p := range f.found {
 		if p.Severity == adminapi.SeverityCritical && p.Code != copiesDiffer.Code && concerns(p, f.standbys.nodes) {
-			f.found[i].Code = standbyFaulty.Code
-			f.found[i].Severity = standbyFaulty.Severity
+			f.found[i].Kind = standbyFaulty
 		}
 	}
 }

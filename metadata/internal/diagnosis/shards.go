@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/internal/base/units"
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -22,16 +23,18 @@ const (
 
 // checkShards must run after checkGroup.
 func (f *finder) checkShards() {
-	down := map[string]bool{}
+	down := map[subject.Ref]bool{}
 	for _, p := range f.found {
-		down[p.Subject] = down[p.Subject] || p.Code == noPrimary.Code
+		if p.Code == noPrimary.Code {
+			down[p.about] = true
+		}
 	}
 	refusals := f.recentShardRefusals()
 	for n := range f.State.ShardedNamespaces() {
 		f.reportShardRefusals(n, refusals[n.Id])
 		shards := raftfsm.ActiveShards(n)
 		for _, group := range raftfsm.OwnerGroupIDs(n) {
-			if down[fmt.Sprintf("group %d", group)] {
+			if down[subject.Group(group)] {
 				f.reportShardsDown(shards, group)
 			}
 		}
@@ -47,7 +50,7 @@ func (f *finder) reportShardsDown(shards []raftfsm.Shard, group uint32) {
 	if len(down) > 1 {
 		which += fmt.Sprintf(", and %d more", len(down)-1)
 	}
-	f.addProblem(shardDown, "namespace "+down[0].Tenant.Name, fmt.Sprintf("has %d of its %d shards in group %d, which has no primary: %s", len(down), len(shards), group, which),
+	f.addProblem(shardDown, subject.Namespace(down[0].Tenant.Name), fmt.Sprintf("has %d of its %d shards in group %d, which has no primary: %s", len(down), len(shards), group, which),
 		fmt.Sprintf("fix the problem no_primary of group %d", group))
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/internal/cluster/lineage"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
 )
 
 // checkWitnesses reports whether some node has metadata that the service lacks.
@@ -23,6 +24,6 @@ func (f *finder) checkWitnesses() (found bool) {
 	}
 	slices.Sort(nodes)
 	summary := "the metadata service refuses changes, because it lacks metadata that these nodes have: " + strings.Join(slices.Compact(nodes), ", ")
-	f.addProblem(metadataOutdated, "", summary, action)
+	f.addProblem(metadataOutdated, subject.Cluster(), summary, action)
 	return true
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
@@ -41,9 +42,9 @@ func (f *finder) checkZones() {
 		return
 	}
 	if ids := listMembers(all, func(m zoneMember) bool { return m.zone == "" }); ids != "" {
-		f.addProblem(zoneRisk, "", "the effect of losing a zone is unknown, because these nodes have no zone: "+ids, "restart them with --zone")
+		f.addProblem(zoneRisk, subject.Cluster(), "the effect of losing a zone is unknown, because these nodes have no zone: "+ids, "restart them with --zone")
 	}
-	f.checkZoneNeeds("", zoneNeed{
+	f.checkZoneNeeds(subject.Cluster(), zoneNeed{
 		members: voters, count: len(voters)/2 + 1,
 		consequence: "leave the metadata service without a majority, which stops changes and failovers",
 		remedy:      "spread the metadata nodes over three zones, with fewer than half in each (atoll meta list)",
@@ -69,8 +70,8 @@ func (f *finder) checkGroupZones(g *atollpb.Group) {
 			leaders = append(leaders, member)
 		}
 	}
-	subject := fmt.Sprintf("group %d", g.Id)
-	f.checkZoneNeeds(subject, zoneNeed{
+	about := subject.Group(g.Id)
+	f.checkZoneNeeds(about, zoneNeed{
 		members: leaders, count: 1,
 		consequence: "stop the group, because no in-sync member elsewhere may become the primary",
 		remedy:      "give the group a node in another zone that may lead (atoll node list)",
@@ -82,7 +83,7 @@ func (f *finder) checkGroupZones(g *atollpb.Group) {
 }
 
 // checkZoneNeeds reports the first of the needs that depends on a single zone.
-func (f *finder) checkZoneNeeds(subject string, needs ...zoneNeed) {
+func (f *finder) checkZoneNeeds(about subject.Ref, needs ...zoneNeed) {
 	isMissing := func(m zoneMember) bool { return !m.available }
 	for _, need := range needs {
 		available := slices.DeleteFunc(slices.Clone(need.members), isMissing)
@@ -97,7 +98,7 @@ func (f *finder) checkZoneNeeds(subject string, needs ...zoneNeed) {
 		if len(essentialZones(need.members, need.count)) == 0 {
 			action = "bring back the nodes that are down or not in sync: " + listMembers(need.members, isMissing)
 		}
-		f.addProblem(zoneRisk, subject, "the loss of zone "+strings.Join(zones, " or ")+" would "+need.consequence, action)
+		f.addProblem(zoneRisk, about, "the loss of zone "+strings.Join(zones, " or ")+" would "+need.consequence, action)
 		return
 	}
 }

@@ -26,6 +26,7 @@ type Lockout struct {
 	NamespaceID uint64
 	Flags       string    // Those of atoll token create that give a token the access of the lost one.
 	ExpiresAt   time.Time // When the lost token was to expire; zero is never.
+	Loss        string    // The beginning of the line, which stays true when the lockout has ended.
 }
 
 // Describe returns the line for a lost token. namespace is its namespace's name.
@@ -40,29 +41,25 @@ func Describe(lost *atollpb.Token, namespace string) string {
 
 // line matches the result of Describe after the region that package lostchange puts before every change.
 // It doesn't match a line that was cut for its length. That ends with a parenthesis, and lacks some of the rules.
-var line = regexp.MustCompile(`^in region \S+, token \S+ of namespace \S+ \(id (\d+)\)(?:, valid until (\S+),)? is lost, .*? locked out until: atoll token create \S+ (--role .*[^)])$`)
+var line = regexp.MustCompile(`^(in region \S+, token \S+ of namespace \S+ \(id (\d+)\)(?:, valid until (\S+),)? is lost), .*? locked out until: atoll token create \S+ (--role .*[^)])$`)
 
-// Parse returns the lockout that a lost change describes, if it describes one.
+// Parse returns the lockout that a lost change describes, if it describes one. It is the only code that reads such a line. The line is
+// all that a cluster stores, so there is no typed record to read instead.
 func Parse(change string) (l Lockout, ok bool) {
 	match := line.FindStringSubmatch(change)
 	if match == nil {
 		return l, false
 	}
-	id, err := strconv.ParseUint(match[1], 10, 64)
+	loss, namespaceID, expiry, flags := match[1], match[2], match[3], match[4]
+	id, err := strconv.ParseUint(namespaceID, 10, 64)
 	if err != nil {
 		return l, false
 	}
-	l = Lockout{NamespaceID: id, Flags: match[3]}
-	if match[2] != "" {
-		l.ExpiresAt, err = time.Parse(time.RFC3339, match[2])
+	l = Lockout{NamespaceID: id, Flags: flags, Loss: loss}
+	if expiry != "" {
+		l.ExpiresAt, err = time.Parse(time.RFC3339, expiry)
 	}
 	return l, err == nil
-}
-
-// Loss returns the part of a lockout's line that stays true when the lockout has ended.
-func Loss(change string) string {
-	token, _, _ := strings.Cut(change, " is lost, ")
-	return token + " is lost"
 }
 
 // HasExpired reports whether the lost token would no longer work either.

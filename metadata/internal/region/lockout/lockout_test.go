@@ -27,6 +27,10 @@ func TestParseReadsWhatDescribeWrites(t *testing.T) {
 	} {
 		c.token.Id, c.token.NamespaceId, c.token.Role = "x", 2, role
 		c.want.NamespaceID = 2
+		c.want.Loss = inRegion + "token x of namespace shop (id 2) is lost"
+		if c.token.ExpiresMs != 0 {
+			c.want.Loss = inRegion + "token x of namespace shop (id 2), valid until 2030-01-02T03:04:05Z, is lost"
+		}
 		got, ok := Parse(inRegion + Describe(c.token, "shop"))
 		if !ok || got != c.want {
 			t.Errorf("%s: got %+v, %v; want %+v", name, got, ok, c.want)
@@ -38,11 +42,8 @@ func TestParseReadsWhatDescribeWrites(t *testing.T) {
 func TestStoredLine(t *testing.T) {
 	const loss = inRegion + "token x of namespace shop (id 2), valid until 2030-01-02T03:04:05Z, is lost"
 	const stored = loss + ", and what it has replaced is revoked or expires, so its clients are locked out until: atoll token create shop --role read-write"
-	want := Lockout{NamespaceID: 2, Flags: "--role read-write", ExpiresAt: time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)}
+	want := Lockout{NamespaceID: 2, Flags: "--role read-write", ExpiresAt: time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC), Loss: loss}
 	if got, ok := Parse(stored); !ok || got != want {
 		t.Errorf("got %+v, %v; want %+v", got, ok, want)
-	}
-	if got := Loss(stored); got != loss {
-		t.Errorf("the loss is %q, want %q", got, loss)
 	}
 }
