@@ -168,8 +168,11 @@ func (a *api) stopRestoreOf(ctx context.Context, g *atollpb.Group, r *atollpb.Re
 	return &reply[adminapi.Restore]{restoreJSON(ctx, c.state, g, got)}, nil
 }
 
-// quotedText matches the form in which a restore's errors name keys, which viewers may not see.
+// quotedText matches the form in which a restore's errors name keys.
 var quotedText = regexp.MustCompile(`"(\\.|[^"\\])*"`)
+
+// withoutKeys hides the keys in a restore's error, because viewers may not see them. Data nodes send that error only as text.
+func withoutKeys(why string) string { return quotedText.ReplaceAllString(why, `"..."`) }
 
 func restoreJSON(ctx context.Context, s *raftfsm.State, g *atollpb.Group, r *atollpb.RestoreResponse) adminapi.Restore {
 	out := adminapi.Restore{
@@ -178,7 +181,7 @@ func restoreJSON(ctx context.Context, s *raftfsm.State, g *atollpb.Group, r *ato
 		ByOwner: r.ByOwner, Step: r.Step, Done: r.Done, Most: r.Most, Keys: r.Keys, Refused: r.Refused, Why: r.Why, BegunAt: time.UnixMilli(r.BeganMs).UTC(),
 	}
 	if callerOf(ctx).role == atollpb.Role_ROLE_VIEWER {
-		out.Why = quotedText.ReplaceAllString(out.Why, `"..."`)
+		out.Why = withoutKeys(out.Why)
 	}
 	if !callerOf(ctx).isTenant() {
 		out.Group = g.GetId()

@@ -20,6 +20,12 @@ const claimPrefix = "\x00claim"
 // higher terms than the recovery's snapshot.
 var errSnapshotTerm = errors.New("this node has a snapshot of a later term")
 
+// isSnapshotTermRefusal reports whether a peer has answered with errSnapshotTerm. Raft's transport carries only an error's text, so
+// that text must not change.
+func isSnapshotTermRefusal(err error) bool {
+	return err != nil && err.Error() == errSnapshotTerm.Error()
+}
+
 // errNeedsSnapshot refuses an append in a way that makes the leader send its snapshot.
 var errNeedsSnapshot = errors.New("the entries are older than this node's snapshot")
 
@@ -91,7 +97,7 @@ func (t *branchTransport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddr
 	request := *r
 	request.Leader = encodeClaim(t.claim()) //nolint:staticcheck // Raft no longer reads this field.
 	err := t.retryingTransport.InstallSnapshot(id, addr, &request, response, data)
-	if err != nil && err.Error() == errSnapshotTerm.Error() {
+	if isSnapshotTermRefusal(err) {
 		t.node.raft.Snapshot() // Raft's next attempt sends it.
 	}
 	return err

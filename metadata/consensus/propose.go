@@ -122,10 +122,7 @@ func (n *Node) proposeOnce(ctx context.Context, c raftfsm.Command, data []byte) 
 		}
 		return outcome, nil
 	case codes.FailedPrecondition, codes.Unimplemented:
-		if status.Convert(err).Message() == ErrNoRoom.Error() {
-			return raftfsm.Outcome{}, ErrNoRoom
-		}
-		return raftfsm.Outcome{}, errNotHere
+		return raftfsm.Outcome{}, decodeNotAppended(err)
 	case codes.InvalidArgument:
 		return raftfsm.Outcome{}, fmt.Errorf("propose at the leader: %w", err)
 	}
@@ -204,6 +201,20 @@ func outcomeOf(future raft.ApplyFuture) (raftfsm.Outcome, error) {
 	return raftfsm.Outcome{}, fmt.Errorf("%w: %w", ErrIndeterminate, err)
 }
 
+// encodeNotAppended returns the gRPC status for a forwarded command that was not appended to the log.
+func encodeNotAppended(cause error) error {
+	return status.Error(codes.FailedPrecondition, cause.Error())
+}
+
+// decodeNotAppended returns ErrNoRoom if that was the cause in encodeNotAppended, and otherwise errNotHere. Released nodes send nothing
+// but the text to tell the two apart, so the text of ErrNoRoom must not change.
+func decodeNotAppended(err error) error {
+	if status.Convert(err).Message() == ErrNoRoom.Error() {
+		return ErrNoRoom
+	}
+	return errNotHere
+}
+
 // HandlePropose implements the Consensus.Propose RPC. FailedPrecondition means that the command was not appended, and
 // Aborted that its outcome is unknown.
 func (n *Node) HandlePropose(ctx context.Context, r *atollpb.ProposeRequest) (*atollpb.ProposeResponse, error) {
@@ -215,10 +226,10 @@ func (n *Node) HandlePropose(ctx context.Context, r *atollpb.ProposeRequest) (*a
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	if n.raft.State() != raft.Leader || n.stopError() != nil || n.isWithdrawn() {
-		return nil, status.Error(codes.FailedPrecondition, errNotHere.Error())
+		return nil, encodeNotAppended(errNotHere)
 	}
 	if n.store.reserve.full.Load() && deferrable(p.Command) {
-		return nil, status.Error(codes.FailedPrecondition, ErrNoRoom.Error())
+		return nil, encodeNotAppended(ErrNoRoom)
 	}
 	if refusal := checkGrace(p); refusal != nil {
 		return &atollpb.ProposeResponse{Result: raftfsm.EncodeOutcome(raftfsm.Outcome{Refusal: refusal})}, nil
@@ -226,7 +237,7 @@ func (n *Node) HandlePropose(ctx context.Context, r *atollpb.ProposeRequest) (*a
 	outcome, err := n.proposeLocally(ctx, p.Command, r.Command)
 	switch {
 	case errors.Is(err, errNotHere), errors.Is(err, ErrLost), errors.Is(err, ErrStopped) && !errors.Is(err, ErrIndeterminate):
-		return nil, status.Error(codes.FailedPrecondition, err.Error())
+		return nil, encodeNotAppended(err)
 	case err != nil:
 		return nil, status.Error(codes.Aborted, err.Error())
 	}

@@ -370,7 +370,8 @@ func promotable(cluster *atollpb.ClusterInfo, group *atollpb.Group, reports []Re
 	return nil
 }
 
-// awaitsCommit reports whether a node would serve if a primary committed the last entries of its full sync.
+// awaitsCommit reports whether a node would serve if a primary committed the last entries of its full sync. Released nodes
+// report that state only by this note, whose text is therefore a constant of the protocol.
 func awaitsCommit(r Report) bool { return r.GetNote() == group.NoteUncommittedSync }
 
 // replicaAhead returns the id of a live, serving replica that has more of the group's log than t, or "" if there is

@@ -66,7 +66,8 @@ func eachBackupGroup[T any](groups []uint32, f func(group uint32) (T, error)) (r
 	return results, failed
 }
 
-// groupPrefix returns the text that names a group before an error, unless the server has named the group already.
+// groupPrefix returns the text that names a group before an error, unless the server has named the group already. Servers
+// do that only in the message, so it is searched. The result affects nothing but the display.
 func groupPrefix(group uint32, err error) string {
 	prefix := fmt.Sprintf("group %d: ", group)
 	if strings.Contains(err.Error(), prefix) {

@@ -102,7 +102,7 @@ func (a *adminCall) checkSecrets(ctx context.Context, want manifest, existing cl
 			_, err := a.client.CreateToken(ctx, n.Name, adminapi.CreateToken{ID: newTokenID(), Secret: t.secret, AllowShort: t.AllowShort}, adminapi.DryRun())
 			cancel()
 			switch {
-			case cli.HasCode(err, adminapi.CodeTokenExists) && strings.Contains(err.Error(), id):
+			case secretBelongsTo(err, id):
 			// The secret is unused, belongs to another token, or was revoked.
 			case err == nil, cli.HasCode(err, adminapi.CodeTokenExists), cli.HasCode(err, adminapi.CodePrecondition):
 				return fmt.Errorf("%s: token %s exists with another secret: correct the secret that the file refers to, or change the token's secret with atoll token rotate %s %s --secret -",
@@ -116,6 +116,12 @@ func (a *adminCall) checkSecrets(ctx context.Context, want manifest, existing cl
 		return nil
 	})
 	return err
+}
+
+// secretBelongsTo reports whether the creation of a token was refused because the token with this id has the secret already. Released
+// servers name that token only in the message, which raftfsm writes in checkTokenRestorable. No token id contains another.
+func secretBelongsTo(err error, id string) bool {
+	return cli.HasCode(err, adminapi.CodeTokenExists) && strings.Contains(err.Error(), id)
 }
 
 // checkNewNamespaceSecrets uses dry runs to check that the metadata service accepts the manifest's secrets for a namespace

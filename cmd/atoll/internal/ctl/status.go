@@ -146,6 +146,7 @@ func (a *adminCall) noLeaderProblem(cause error) adminapi.ClusterProblem {
 }
 
 // outdatedProblem returns the problem of a node that has no leader because of older disks, if err is that node's refusal.
+// The error's location decides that. Its message, which servers send as "summary: action", is split only for display.
 func outdatedProblem(err error) (problem adminapi.ClusterProblem, outdated bool) {
 	refusal, ok := errors.AsType[*adminapi.Problem](err)
 	if !ok || len(refusal.Errors) == 0 || refusal.Errors[0].Location != lineage.OutdatedField {

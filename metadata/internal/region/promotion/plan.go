@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/internal/cluster/lineage"
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/internal/cluster/region"
+	"github.com/atolldb/atoll/metadata/internal/usage/pastusage"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -181,7 +182,7 @@ func (p *plan) settleShards() {
 
 // lines describes the plan for the logs.
 func (p *plan) lines() []string {
-	first := fmt.Sprintf("region %s continues revision %d of node %s", p.found.region, p.view.Revision, p.found.from)
+	first := pastusage.PromotionNote(p.found.region, p.view.Revision, p.found.from)
 	return slices.Concat([]string{first}, p.losses, p.notes)
 }
 

@@ -50,8 +50,14 @@ func MarksIn(record *audit.Record) (marks []*atollpb.UsageMark) {
 	return marks
 }
 
-// promotedRegion reads the region's name from the record's first note. The fields that have the name may be unchanged, or be
-// omitted after many notes.
+// PromotionNote returns the first note of a promotion's audit record: the region continues a revision of a node's metadata. Audit logs
+// store it, so promotedRegion must keep reading this wording.
+func PromotionNote(region string, revision uint64, node string) string {
+	return fmt.Sprintf("region %s continues revision %d of node %s", region, revision, node)
+}
+
+// promotedRegion decodes the region's name from the record's PromotionNote. Only that text is sure to have the name: the fields that
+// have it may be unchanged, or be omitted after many notes.
 func promotedRegion(record *audit.Record) (name string) {
 	if len(record.Changes) > 0 {
 		_, _ = fmt.Sscanf(record.Changes[0].After, "region %s", &name) // The mark is useful without a name too.
