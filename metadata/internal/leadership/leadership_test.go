@@ -7,11 +7,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/atolldb/atoll/internal/base/broadcast"
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 const ms = time.Millisecond
@@ -103,19 +103,19 @@ func (r *rig) start(loop Loop, lead func(*Term)) (stop func()) {
 		running.Wait()
 	}
 	r.t.Cleanup(stop)
-	synctest.Wait()
+	bubbletest.Wait()
 	return stop
 }
 
 // until lets the loop run up to a time since the start of the test.
 func (r *rig) until(at time.Duration) {
 	time.Sleep(at - time.Since(r.began))
-	synctest.Wait()
+	bubbletest.Wait()
 }
 
 func (r *rig) expect(want ...string) {
 	r.t.Helper()
-	synctest.Wait()
+	bubbletest.Wait()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !slices.Equal(r.events, want) {
@@ -124,7 +124,7 @@ func (r *rig) expect(want ...string) {
 }
 
 func simulate(t *testing.T, test func(*rig)) {
-	synctest.Test(t, func(t *testing.T) { test(&rig{t: t, began: time.Now()}) })
+	bubbletest.Run(t, func(t *testing.T) { test(&rig{t: t, began: time.Now()}) })
 }
 
 func TestStepsOnlyWhileLeading(t *testing.T) {
