@@ -43,34 +43,45 @@ func (fc *failoverController) failoverCause(r group.Record) (Cause, string) {
 	revision := fc.state().Revision()
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	refused := ""
-	for _, n := range r.Nodes {
-		// Obeys is the lowest epoch that the node accepts. Epochs are metadata revisions, so a value beyond the next
-		// revision is invalid and is ignored.
-		if a := fc.nodes[n.Node]; a != nil && a.last.GetObeys() > r.Epoch && a.last.GetObeys() <= revision+1 {
-			refused = n.Node
-		}
-	}
-	for _, p := range fc.watch.Promises {
-		refused = p.Member.Node
-	}
+	refused := fc.nodeThatLeftEpoch(r, revision)
 	if !fc.watch.FailoverDue(r, refused != "", fc.now()) {
 		return "", ""
 	}
-	if fc.lastEpoch == r.Epoch && fc.last.Failed == "" { // A failover in progress keeps its original cause.
-		return Cause(fc.last.Cause), fc.last.Reason
+	if fc.progress.isEnding(r.Epoch) { // A failover in progress keeps its original cause.
+		return Cause(fc.progress.report.Cause), fc.progress.report.Reason
 	}
-	switch primary := r.Primary.Node; {
+	primary := r.Primary.Node
+	switch {
 	case r.IsStale(r.Primary):
 		return Restarted, fmt.Sprintf("node %s has come back after a reboot of its machine, or without its data", primary)
 	case fc.liveHeartbeat(r.Primary).GetRestarted():
 		return Restarted, fmt.Sprintf("node %s has restarted", primary)
-	case fc.watch.Gone, fc.nodes[primary] != nil && fc.nodes[primary].contact == atollpb.Contact_CONTACT_REFUSED:
+	case fc.watch.Gone, fc.contactWith(primary) == atollpb.Contact_CONTACT_REFUSED:
 		return Gone, fmt.Sprintf("the process of node %s seems gone: its port refuses connections", primary)
 	case refused != "":
 		return Refused, fmt.Sprintf("node %s has already left the current epoch, because of an earlier failover that didn't finish", refused)
 	}
-	return Silent, fmt.Sprintf("node %s has not renewed its lease as primary for %v", r.Primary.Node, r.FailoverAfter)
+	return Silent, fmt.Sprintf("node %s has not renewed its lease as primary for %v", primary, r.FailoverAfter)
+}
+
+// nodeThatLeftEpoch returns the id of a node that accepts no more entries of the current epoch, or "" if none is known. revision is the
+// metadata's current revision. The caller must hold mu.
+func (fc *failoverController) nodeThatLeftEpoch(r group.Record, revision uint64) (id string) {
+	if promises := fc.watch.Promises; len(promises) > 0 {
+		return promises[len(promises)-1].Member.Node
+	}
+	for _, n := range r.Nodes {
+		live := fc.nodes[n.Node]
+		if live == nil {
+			continue
+		}
+		// Epochs are metadata revisions, so a value beyond the next revision is invalid and is ignored.
+		lowestAccepted := live.last.GetObeys()
+		if lowestAccepted > r.Epoch && lowestAccepted <= revision+1 {
+			id = n.Node
+		}
+	}
+	return id
 }
 
 // failOver makes one attempt at a failover. It asks the members to promise that they accept no more entries of the
@@ -88,9 +99,9 @@ func (fc *failoverController) failOver(ctx context.Context, r group.Record, caus
 	// Probe the primary again. Its process counts as gone only if its port refuses a connection after the last member
 	// has fenced it off. Before that, it could have restarted and obtained a lease.
 	if !fc.hasPromised(r.Primary) && fc.trustsRefusal(r) {
-		probe, end := context.WithTimeout(ctx, fc.scale.Scale(probeTimeout))
+		probe, cancel := context.WithTimeout(ctx, fc.scale.Scale(probeTimeout))
 		fc.streamLiveness(probe, r.Primary.Node)
-		end()
+		cancel()
 		if fc.proposePrimary(ctx, r.Epoch, "") {
 			return true
 		}
@@ -143,12 +154,12 @@ func (fc *failoverController) collectPromises(ctx context.Context, r group.Recor
 	defer cancel()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	ask := []string{r.Primary.Node}
+	asked := []string{r.Primary.Node}
 	for _, m := range r.InSync {
-		ask = append(ask, m.Node)
+		asked = append(asked, m.Node)
 	}
-	slices.Sort(ask)
-	for _, id := range slices.Compact(ask) {
+	slices.Sort(asked)
+	for _, id := range slices.Compact(asked) {
 		if fc.hasPromised(memberOf(r, id)) {
 			continue
 		}
@@ -174,48 +185,67 @@ func memberOf(r group.Record, id string) group.Member {
 func (fc *failoverController) hasPromised(m group.Member) bool {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	return slices.ContainsFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member == m })
+	_, promised := fc.promiseOf(m)
+	return promised
+}
+
+// promiseOf returns a member's promise for the current epoch. The caller must hold mu.
+func (fc *failoverController) promiseOf(m group.Member) (promise group.Promise, promised bool) {
+	for _, p := range fc.watch.Promises {
+		if p.Member == m {
+			return p, true
+		}
+	}
+	return group.Promise{}, false
+}
+
+// nodeHasPromised reports whether a node has promised, with any data directory and boot id. The caller must hold mu.
+func (fc *failoverController) nodeHasPromised(id string) bool {
+	return slices.ContainsFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member.Node == id })
 }
 
 // requestPromise asks a node to promise that it accepts no more entries of an epoch, and records the reply in fc.watch. After a
 // refusal, the result has only the node's log, if the node has described it.
-func (fc *failoverController) requestPromise(ctx context.Context, id string, r *atollpb.PromiseRequest) (p group.Promise, err error) {
-	fc.mu.Lock()
-	var l *nodeConn
-	if a := fc.nodes[id]; a != nil {
-		l = a.conn
-	}
-	fc.mu.Unlock()
-	if l == nil {
-		if l, err = fc.dialer.connect(fc.state().Node(id).GetClusterAddr()); err != nil {
-			return p, err
+func (fc *failoverController) requestPromise(ctx context.Context, id string, request *atollpb.PromiseRequest) (group.Promise, error) {
+	conn := fc.streamConn(id)
+	if conn == nil {
+		var err error
+		conn, err = fc.dialer.connect(fc.state().Node(id).GetClusterAddr())
+		if err != nil {
+			return group.Promise{}, err
 		}
-		defer func() { _ = l.Close() }()
+		defer func() { _ = conn.Close() }()
 	}
-	r.ClusterId, r.ToNodeId, r.GroupId = fc.cluster, id, fc.id
-	answer, err := atollpb.NewReplicationClient(l).Promise(ctx, r)
+	request.ClusterId = fc.cluster
+	request.ToNodeId = id
+	request.GroupId = fc.id
+	answer, err := atollpb.NewReplicationClient(conn).Promise(ctx, request)
 	fc.recordRefusal(id, answer.GetRefused())
 	log := group.Log{History: answer.GetHistoryId(), Epochs: group.StartsOf(answer.GetEpochs()), Last: answer.GetLastIndex()}
 	switch {
 	case err != nil:
-		return p, err
+		return group.Promise{}, err
 	case answer.Epoch == 0:
 		return group.Promise{Log: log}, errors.New(answer.Refused)
 	case answer.Member.GetNode() != id:
-		return p, fmt.Errorf("node %q answered at the address of node %q", answer.Member.GetNode(), id)
+		return group.Promise{}, fmt.Errorf("node %q answered at the address of node %q", answer.Member.GetNode(), id)
 	}
-	p = group.Promise{Member: group.MemberOf(answer.Member), Epoch: answer.Epoch, Opened: answer.Opened, Restarted: answer.Restarted, Log: log}
+	promise := group.Promise{Member: group.MemberOf(answer.Member), Epoch: answer.Epoch, Opened: answer.Opened, Restarted: answer.Restarted, Log: log}
+	fc.recordPromise(promise)
+	return promise, nil
+}
+
+func (fc *failoverController) recordPromise(promise group.Promise) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if len(fc.watch.Promises) == 0 {
 		fc.health.promisedAt = time.Now()
 	}
-	fc.watch = fc.watch.RecordPromise(p)
+	fc.watch = fc.watch.RecordPromise(promise)
 	fc.promiseCount++
-	if fc.last != nil && fc.lastEpoch == p.Epoch {
-		fc.last.PromisedUs = time.Since(fc.noticedAt).Microseconds()
+	if report := fc.progress.reportOf(promise.Epoch); report != nil {
+		report.PromisedUs = fc.progress.elapsedUs()
 	}
-	return p, nil
 }
 
 // recordRefusal stores the reason why a node has refused its promise, or "" if it hasn't.
@@ -228,7 +258,8 @@ func (fc *failoverController) recordRefusal(id, reason string) {
 }
 
 // proposePrimary proposes the next primary to Raft, if one can be chosen, and reports whether the epoch has ended. If
-// the proposal conflicts with a concurrent change of the in-sync set, it chooses again.
+// the proposal conflicts with a concurrent change of the in-sync set, it chooses again. target is the target of a
+// switchover, or "" in a failover.
 func (fc *failoverController) proposePrimary(ctx context.Context, epoch uint64, target string) bool {
 	for ctx.Err() == nil {
 		_, r, ok := fc.refreshFailoverConfig()
@@ -236,22 +267,23 @@ func (fc *failoverController) proposePrimary(ctx context.Context, epoch uint64, 
 			return true
 		}
 		fc.mu.Lock()
-		next, c, ok := fc.watch.ChoosePrimary(r, target, fc.now())
+		next, change, chosen := fc.watch.ChoosePrimary(r, target, fc.now())
 		fc.watch = next
-		if ok {
-			fc.recordProposedPrimary(r, c)
+		if chosen {
+			fc.recordProposedPrimary(r, change)
 		}
 		fc.mu.Unlock()
-		if !ok {
+		if !chosen {
 			return false
 		}
-		_, err := fc.proposeChange(ctx, c)
+		_, err := fc.proposeChange(ctx, change)
 		if err == nil {
 			fc.recordFailoverComplete(r)
 			return true
 		}
-		if refusal, refused := errors.AsType[*raftfsm.Error](err); !refused || refusal.Code != raftfsm.CodeConflict {
-			fc.log.Warn("the new primary is not decided yet", "node_id", c.Member.Node, "err", err)
+		refusal, refused := errors.AsType[*raftfsm.Error](err)
+		if !refused || refusal.Code != raftfsm.CodeConflict {
+			fc.log.Warn("the new primary is not decided yet", "node_id", change.Member.Node, "err", err)
 			return false
 		}
 	}
@@ -262,12 +294,12 @@ func (fc *failoverController) proposePrimary(ctx context.Context, epoch uint64, 
 func (fc *failoverController) recordStuckReason(r group.Record) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	if time.Since(fc.noticedAt) < stuckAfter || fc.leaseLeft(r) > 0 {
+	if time.Since(fc.progress.noticedAt) < stuckAfter || fc.leaseLeft(r) > 0 {
 		return
 	}
 	var missing, refusals []string
 	for _, m := range r.InSync {
-		if slices.ContainsFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member.Node == m.Node }) {
+		if fc.nodeHasPromised(m.Node) {
 			continue
 		}
 		if node := fc.nodes[m.Node]; node != nil && node.promiseRefusal != "" {
@@ -299,7 +331,7 @@ func (fc *failoverController) leaseLeft(r group.Record) time.Duration {
 	if !fc.watch.Deposed && !r.IsStale(r.Primary) {
 		return 0
 	}
-	return max(0, r.FailoverAfter-(fc.now()-fc.watch.Leased))
+	return fc.untilLeaseExpires(r)
 }
 
 // setStuck stores why the group has no working primary, and logs the reason if it is new. An empty reason clears it.
@@ -308,7 +340,8 @@ func (fc *failoverController) setStuck(why string) {
 	if fc.stuck == why {
 		return
 	}
-	if fc.stuck = why; why != "" {
+	fc.stuck = why
+	if why != "" {
 		fc.log.Warn("the group has no primary, and waits", "why", why)
 	}
 }
@@ -318,8 +351,8 @@ func (fc *failoverController) setStuck(why string) {
 func (fc *failoverController) markStuckIfPrimaryLost(r group.Record) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	a := fc.nodes[r.Primary.Node]
-	lost := a != nil && (a.contact == atollpb.Contact_CONTACT_REFUSED || a.contact == atollpb.Contact_CONTACT_SILENT)
+	contact := fc.contactWith(r.Primary.Node)
+	lost := contact == atollpb.Contact_CONTACT_REFUSED || contact == atollpb.Contact_CONTACT_SILENT
 	switch {
 	case !lost:
 		fc.setStuck("")

@@ -34,45 +34,68 @@ import (
 // in progress, and doesn't need to: heartbeats show which epochs the nodes reject, and a pending switchover is stored
 // in the metadata.
 type failoverController struct {
-	id           uint32
-	cluster      string
-	log          *slog.Logger
-	dialer       dialer
-	counts       *causeCounts
-	began        time.Time // Origin of the clock readings that are passed to rpc/group.
-	state        func() *raftfsm.State
-	changed      func() <-chan struct{} // The channel closes at the next change. Get it before reading the state.
-	propose      func(context.Context, raftfsm.Command) (raftfsm.Result, error)
-	promotionMax time.Duration // How long a switchover waits for its target to become ready.
-	scale        rpc.TimeoutScale
-	wg           sync.WaitGroup
-
-	failoverOnRefusal bool
+	id                uint32 // The group's id.
+	cluster           string // The cluster's id.
+	log               *slog.Logger
+	dialer            dialer
+	counts            *causeCounts
+	began             time.Time // Origin of the clock readings that are passed to rpc/group.
+	state             func() *raftfsm.State
+	changed           func() <-chan struct{} // The channel closes at the next change. Get it before reading the state.
+	propose           func(context.Context, raftfsm.Command) (raftfsm.Result, error)
 	findBrokenLinks   func() brokenLinks
-	links             linkWatch
+	promotionMax      time.Duration // How long a switchover waits for its target to become ready.
+	scale             rpc.TimeoutScale
+	failoverOnRefusal bool // See Config.FailoverOnRefusal.
 
-	woken chan struct{} // Wakes run. It buffers one signal.
+	wg    sync.WaitGroup // The goroutines of the liveness streams.
+	woken chan struct{}  // Wakes run. It buffers one signal.
+	links linkWatch
 
-	mu    sync.Mutex
+	mu sync.Mutex // Guards all fields below.
+
+	// watch is what this leader knows about the current epoch: when it last granted a lease, which members have promised, and whether
+	// it has proposed a successor.
+	//
+	// Granting a lease and choosing a successor both read and update it under mu. So no lease is granted once a successor may have been
+	// proposed. It is valid for one epoch only, and refreshFailoverConfig replaces it when the metadata shows another. A new watch assumes
+	// that a lease was granted just now, because the previous metadata leader may have granted one.
 	watch group.Watch
-	// Number of members' promises to reject the old primary. A change shows that a promise arrived during a probe.
+
+	// promiseCount counts the promises that this controller has received, over all epochs. Only its changes matter.
+	//
+	// A refused connection shows that a node's process was gone at some moment during the attempt to connect. If a promise arrived during
+	// that attempt, the order of the two is unknown: the primary may have restarted and obtained a lease before the member promised. So
+	// streamLiveness notes the count before it connects, and streamEnded updates watch only if the count is still the same.
 	promiseCount uint64
-	// Revision at which failover was enabled (state Arming), once the primary has acknowledged it in a lease request.
-	armRevision           uint64
-	nodes                 map[string]*liveness
-	last                  *atollpb.GroupState_Failover
-	lastEpoch             uint64 // The epoch that the latest failover (the field last) is ending or has ended.
-	noticedAt             time.Time
-	stuck                 string
-	forcible              string // See GroupState.Forcible.
-	health                primaryHealth
-	epochChangedAt        time.Time         // When the epoch began; zero if that was before this controller's first step.
-	plannedRevision       uint64            // Revision at which the pending switchover began.
-	plannedAt             time.Time         // When this controller first saw the pending switchover.
-	failed                map[uint64]string // Why recent switchovers failed, keyed by the revision at which they began.
-	failedTarget          string            // The target of the last switchover that failed.
-	autoSwitchoverAt      time.Time         // No automatic switchover begins before this time.
-	autoSwitchoverBackoff retry.Backoff     // Delays automatic switchovers after a failed switchover.
+
+	// armRevision is the revision of the group's record in the state Arming, once the primary has named it in a lease request.
+	//
+	// While failover is off, a primary serves without a lease. Replacing it is safe only after it has learned that it needs one. So
+	// enabling failover takes two changes, and finishEnablingFailover proposes the second only while this is the record's current
+	// revision. After any other change of the record, the primary must acknowledge the new revision.
+	armRevision uint64
+
+	// nodes has an entry for each node of the group, by node id, as of the last step. Requests of data nodes may see a newer record, so
+	// they must expect a missing entry.
+	nodes map[string]*liveness
+
+	// stuck tells operators why the group has no working primary and can't get one. It is "" otherwise, and is cleared in each new epoch.
+	stuck string
+
+	// forcible is the node with the best log so far, while a failover waits because all members that have promised have restarted.
+	//
+	// A restarted node may be running on an older copy of its disk, so another member must vouch for its log. If that member is lost,
+	// only an operator can end the wait, by a forced promotion. Like stuck, it is cleared in each new epoch.
+	forcible string
+
+	// epochChangedAt is when this controller saw the current epoch begin. It is zero for the epoch that the controller found at its start,
+	// which counts as old enough for a switchover (see epochAgeMin).
+	epochChangedAt time.Time
+
+	health      primaryHealth
+	progress    failoverProgress
+	switchovers switchoverState
 }
 
 const (
@@ -82,7 +105,6 @@ const (
 	failoverBackoffMax       = time.Second
 	autoSwitchoverBackoffMin = time.Second // Shortest delay of an automatic switchover after a failed switchover.
 	autoSwitchoverBackoffMax = 30 * time.Second
-	failedMax                = 16
 )
 
 // now returns the clock reading for rpc/group. It is never 0, which that package reads as "never".
@@ -90,8 +112,11 @@ func (fc *failoverController) now() time.Duration { return time.Since(fc.began) 
 
 // setup initializes the internal state of a new controller.
 func (fc *failoverController) setup() {
-	fc.began, fc.woken, fc.nodes, fc.failed = time.Now(), make(chan struct{}, 1), map[string]*liveness{}, map[uint64]string{}
-	fc.autoSwitchoverBackoff = retry.Backoff{Min: autoSwitchoverBackoffMin, Max: autoSwitchoverBackoffMax}
+	fc.began = time.Now()
+	fc.woken = make(chan struct{}, 1)
+	fc.nodes = map[string]*liveness{}
+	fc.switchovers.failures = map[uint64]string{}
+	fc.switchovers.autoBackoff = retry.Backoff{Min: autoSwitchoverBackoffMin, Max: autoSwitchoverBackoffMax}
 }
 
 // wake makes run take another step. It doesn't block.
@@ -154,7 +179,8 @@ func (fc *failoverController) refreshFailoverConfig() (*atollpb.Group, group.Rec
 		if fc.watch.Epoch != 0 {
 			fc.epochChangedAt = time.Now()
 		}
-		fc.watch, fc.stuck = r.NewFailoverWatch(fc.now()), ""
+		fc.watch = r.NewFailoverWatch(fc.now())
+		fc.stuck = ""
 		fc.forcible = ""
 	}
 	fc.watch.BeforeFormat5 = !feature.OlderDisks.EnabledAt(fc.state().Format())
@@ -175,15 +201,17 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 	if fc.finishEnablingFailover(ctx, r) || fc.finishLowering(ctx, r) {
 		return 0, false
 	}
-	if p := g.Promotion; p != nil {
-		if acted, busy := fc.stepSwitchover(ctx, r, p); acted {
+	if g.Promotion != nil {
+		acted, busy := fc.stepSwitchover(ctx, r, g.Promotion)
+		if acted {
 			return 0, busy
 		}
 	}
 	fc.deposeIfUseless(r)
 	cause, reason := fc.failoverCause(r)
 	if cause != "" {
-		return 0, !fc.failOver(ctx, r, cause, reason)
+		ended := fc.failOver(ctx, r, cause, reason)
+		return 0, !ended
 	}
 	fc.markStuckIfPrimaryLost(r)
 	if g.Promotion == nil {
@@ -192,9 +220,15 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if r.Failover == group.On && !r.PrimaryIsAlone() {
-		return min(idleStepInterval, max(0, r.FailoverAfter-(fc.now()-fc.watch.Leased))), false
+		return min(idleStepInterval, fc.untilLeaseExpires(r)), false
 	}
 	return idleStepInterval, false
+}
+
+// untilLeaseExpires returns the time until the primary's last lease expires, or 0 if it has expired. The caller must hold mu.
+func (fc *failoverController) untilLeaseExpires(r group.Record) time.Duration {
+	age := fc.now() - fc.watch.Leased
+	return max(0, r.FailoverAfter-age)
 }
 
 // finishEnablingFailover finishes enabling automatic failover (from the state Arming to On), once the primary has acknowledged that it now
@@ -231,32 +265,30 @@ func (fc *failoverController) finishLowering(ctx context.Context, r group.Record
 	return true
 }
 
-func (fc *failoverController) proposeChange(ctx context.Context, c group.Change) (raftfsm.Result, error) {
-	return fc.propose(ctx, &raftfsm.ChangeGroup{GroupID: fc.id, Change: c})
+func (fc *failoverController) proposeChange(ctx context.Context, change group.Change) (raftfsm.Result, error) {
+	return fc.propose(ctx, &raftfsm.ChangeGroup{GroupID: fc.id, Change: change})
 }
 
-// fillGroupState fills in s with this leader's knowledge of the group.
-func (fc *failoverController) fillGroupState(s *GroupState) {
+// fillGroupState fills in state with this leader's knowledge of the group.
+func (fc *failoverController) fillGroupState(state *GroupState) {
 	_, r, ok := fc.refreshFailoverConfig()
 	if !ok {
 		return
 	}
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	s.Stuck = fc.stuck
-	s.Forcible = fc.forcible
-	if fc.last != nil {
-		s.Last = proto.CloneOf(fc.last)
+	state.Stuck = fc.stuck
+	state.Forcible = fc.forcible
+	if fc.progress.report != nil {
+		state.Last = proto.CloneOf(fc.progress.report)
 	}
 	for _, n := range r.Nodes {
-		m := &atollpb.MemberState{NodeId: n.Node}
-		if a := fc.nodes[n.Node]; a != nil {
-			a.fillMemberState(m)
+		member := &atollpb.MemberState{NodeId: n.Node}
+		if live := fc.nodes[n.Node]; live != nil {
+			live.fillMemberState(member)
 		}
-		m.NotCurrent = fc.whyNotCurrent(r, n.Member)
-		for _, p := range fc.watch.Promises {
-			m.Promised = m.Promised || p.Member.Node == n.Node
-		}
-		s.Members = append(s.Members, m)
+		member.NotCurrent = fc.whyNotCurrent(r, n.Member)
+		member.Promised = fc.nodeHasPromised(n.Node)
+		state.Members = append(state.Members, member)
 	}
 }

@@ -23,10 +23,20 @@ const (
 
 // primaryHealth is the controller's memory of how well the group's primaries have worked.
 type primaryHealth struct {
-	leasedEpoch uint64      // The last epoch for which this leader has granted a lease.
-	promisedAt  time.Time   // When the first promise of the current failover arrived.
-	faultySince time.Time   // Zero unless the primary has a fault that another member would not have.
-	deposedAt   []time.Time // The times within deposeWindow at which a primary was deposed for such a fault.
+	// leasedEpoch is the last epoch for which this leader has granted a lease. group.Watch.Leased can't show whether a new primary has
+	// ever called, because each epoch begins as if a lease had just been granted.
+	leasedEpoch uint64
+
+	// promisedAt is when the first promise of the current failover arrived. It is meaningful only while the watch has promises.
+	promisedAt time.Time
+
+	// faultySince is when the primary began to have a fault that another member would not have. It is reset to zero by any step that
+	// finds no such fault, and when the primary is deposed, so only an unbroken fault counts towards secondDeposeDelay.
+	faultySince time.Time
+
+	// deposedAt has the times within deposeWindow at which a primary was deposed for such a fault. A primary that only blocked a failover
+	// doesn't count. A new metadata leader starts with an empty list.
+	deposedAt []time.Time
 }
 
 // mayDepose records whether the primary has a fault now, and reports whether it is time to act.
@@ -39,7 +49,8 @@ func (h *primaryHealth) mayDepose(faulty bool) bool {
 		h.faultySince = time.Now()
 	}
 	h.deposedAt = slices.DeleteFunc(h.deposedAt, func(at time.Time) bool { return time.Since(at) > deposeWindow })
-	return len(h.deposedAt) == 0 || len(h.deposedAt) == 1 && time.Since(h.faultySince) >= secondDeposeDelay
+	secondIsDue := len(h.deposedAt) == 1 && time.Since(h.faultySince) >= secondDeposeDelay
+	return len(h.deposedAt) == 0 || secondIsDue
 }
 
 // deposeIfUseless deposes a primary that makes no progress, if another member can do better.
@@ -87,11 +98,14 @@ func (fc *failoverController) primaryBlocksFailover(r group.Record) bool {
 		return false
 	}
 	// This leader has chosen the primary, which has not called since. It would win every tie again.
-	if fc.last.GetEpoch() == r.Epoch && fc.health.leasedEpoch != r.Epoch && fc.now()-fc.watch.Leased >= r.FailoverAfter {
+	chosenHere := fc.progress.report.GetEpoch() == r.Epoch
+	neverCalled := fc.health.leasedEpoch != r.Epoch
+	if chosenHere && neverCalled && fc.untilLeaseExpires(r) == 0 {
 		return true
 	}
 	// Members have left the epoch, while the primary renews its lease and doesn't promise.
-	if len(fc.watch.Promises) == 0 || slices.ContainsFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member == r.Primary }) {
+	_, primaryPromised := fc.promiseOf(r.Primary)
+	if len(fc.watch.Promises) == 0 || primaryPromised {
 		return false
 	}
 	return time.Since(fc.health.promisedAt) >= fc.scale.Scale(stuckAfter)

@@ -36,7 +36,8 @@ func (fc *failoverController) bestWitness(r group.Record) (best group.Member) {
 	}
 	for _, n := range r.Nodes {
 		heartbeat := fc.liveHeartbeat(n.Member)
-		if heartbeat.GetWitnessOf() == r.History && isAhead(logEndOf(heartbeat), logEndOf(fc.liveHeartbeat(best))) {
+		isWitness := heartbeat.GetWitnessOf() == r.History
+		if isWitness && isAhead(logEndOf(heartbeat), logEndOf(fc.liveHeartbeat(best))) {
 			best = n.Member
 		}
 	}
@@ -70,7 +71,8 @@ func (c *Controller) waitsForOperator(ctx context.Context, g *atollpb.Group) (bo
 	if g.Record == nil {
 		return false, nil
 	}
-	if record, _ := group.RecordOf(g); record.IsOrphan() {
+	record, _ := group.RecordOf(g)
+	if record.IsOrphan() {
 		return true, nil
 	}
 	state, err := c.Group(ctx, g.Id)

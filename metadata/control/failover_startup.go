@@ -46,9 +46,17 @@ func (c *Controller) runFailoverInTerm(ctx context.Context, term *leadership.Ter
 // newFailoverController creates a group's controller, and registers it so that requests in this term can find it.
 func (c *Controller) newFailoverController(term uint64, id uint32) *failoverController {
 	fc := &failoverController{
-		id: id, cluster: c.node.ClusterID(), log: c.log.With("group", id), dialer: newDialer(c.config.Machine, c.config.DialOptions), counts: &c.failoverCounts, promotionMax: c.config.PromotionMax,
-		failoverOnRefusal: c.config.FailoverOnRefusal, scale: c.config.TimeoutScale, state: c.node.State, changed: c.node.Feed().Changed,
-		findBrokenLinks: c.findBrokenLinks,
+		id:                id,
+		cluster:           c.node.ClusterID(),
+		log:               c.log.With("group", id),
+		dialer:            newDialer(c.config.Machine, c.config.DialOptions),
+		counts:            &c.failoverCounts,
+		state:             c.node.State,
+		changed:           c.node.Feed().Changed,
+		findBrokenLinks:   c.findBrokenLinks,
+		promotionMax:      c.config.PromotionMax,
+		scale:             c.config.TimeoutScale,
+		failoverOnRefusal: c.config.FailoverOnRefusal,
 		propose: func(ctx context.Context, command raftfsm.Command) (raftfsm.Result, error) {
 			return c.node.ProposeInTerm(ctx, term, command)
 		},
@@ -59,7 +67,8 @@ func (c *Controller) newFailoverController(term uint64, id uint32) *failoverCont
 	if c.failovers == nil {
 		c.failovers = map[uint32]*failoverController{}
 	}
-	c.failovers[id], c.failoverTerm = fc, term
+	c.failovers[id] = fc
+	c.failoverTerm = term
 	return fc
 }
 

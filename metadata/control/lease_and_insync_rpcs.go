@@ -33,7 +33,8 @@ func (c *Controller) routeGroupRequest(clusterID string, id uint32, forwarded bo
 	if c.node.State().Group(id).GetRecord() == nil {
 		return nil, 0, nil, status.Errorf(codes.FailedPrecondition, "group %d has no failover configuration yet", id)
 	}
-	if fc = c.failoverControllerFor(term, id); fc == nil {
+	fc = c.failoverControllerFor(term, id)
+	if fc == nil {
 		return nil, 0, nil, status.Error(codes.Unavailable, "the metadata leader is still starting")
 	}
 	return fc, term, nil, nil
@@ -63,24 +64,26 @@ func (c *Controller) HandleLease(ctx context.Context, r *atollpb.LeaseRequest) (
 
 // grantLease renews the primary's lease, unless its epoch has ended or a successor has been proposed. The caller must
 // have confirmed its Raft leadership after the request arrived.
-func (fc *failoverController) grantLease(r *atollpb.LeaseRequest) bool {
+func (fc *failoverController) grantLease(request *atollpb.LeaseRequest) bool {
 	_, record, ok := fc.refreshFailoverConfig()
-	if !ok || group.MemberOf(r.Primary) != record.Primary {
+	if !ok || group.MemberOf(request.Primary) != record.Primary {
 		return false
 	}
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	next, ok := fc.watch.GrantLease(record, r.Epoch, fc.now())
+	next, granted := fc.watch.GrantLease(record, request.Epoch, fc.now())
 	fc.watch = next
-	if ok {
-		fc.health.leasedEpoch = r.Epoch
-		fc.watch = fc.watch.RecordKnownRevision(record, r.RecordRevision, fc.now())
+	if !granted {
+		return false
 	}
-	if ok && record.Failover == group.Arming && r.RecordRevision == record.Revision && fc.armRevision != record.Revision {
+	fc.health.leasedEpoch = request.Epoch
+	fc.watch = fc.watch.RecordKnownRevision(record, request.RecordRevision, fc.now())
+	acknowledgesArming := record.Failover == group.Arming && request.RecordRevision == record.Revision
+	if acknowledgesArming && fc.armRevision != record.Revision {
 		fc.armRevision = record.Revision
 		fc.wake()
 	}
-	return ok
+	return true
 }
 
 // HandleChangeGroup implements the Metadata.ChangeGroup RPC, by which a primary adds or removes an in-sync member. A
@@ -118,27 +121,28 @@ func unavailable(err error) error {
 }
 
 // validateChangeRequest validates a primary's request and returns the change to propose, or the reason for refusing it.
-func (fc *failoverController) validateChangeRequest(r *atollpb.ChangeGroupRequest) (c group.Change, refused string) {
+func (fc *failoverController) validateChangeRequest(request *atollpb.ChangeGroupRequest) (change group.Change, refused string) {
 	_, record, _ := fc.refreshFailoverConfig()
-	c = group.Change{Revision: r.RecordRevision, Member: group.MemberOf(r.Member)}
-	if primary := group.MemberOf(r.Primary); primary != record.Primary || r.Epoch != record.Epoch {
-		return c, fmt.Sprintf("node %s isn't the primary of epoch %d: node %s is the primary, in epoch %d", primary.Node, r.Epoch, record.Primary.Node, record.Epoch)
+	change = group.Change{Revision: request.RecordRevision, Member: group.MemberOf(request.Member)}
+	primary := group.MemberOf(request.Primary)
+	if primary != record.Primary || request.Epoch != record.Epoch {
+		return change, fmt.Sprintf("node %s isn't the primary of epoch %d: node %s is the primary, in epoch %d", primary.Node, request.Epoch, record.Primary.Node, record.Epoch)
 	}
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	if fc.watch.Deposed { // Its successor looks silent to it.
-		return c, fmt.Sprintf("node %s is being replaced as the primary", record.Primary.Node)
+	if fc.watch.Deposed { // The successor looks silent to a deposed primary, which must not remove it from the set.
+		return change, fmt.Sprintf("node %s is being replaced as the primary", record.Primary.Node)
 	}
-	switch r.Kind {
+	switch request.Kind {
 	case atollpb.GroupChangeKind_GROUP_CHANGE_KIND_ADD:
-		if fc.liveHeartbeat(c.Member) == nil {
-			return c, fmt.Sprintf("node %s doesn't answer the metadata leader", c.Member.Node)
+		if fc.liveHeartbeat(change.Member) == nil {
+			return change, fmt.Sprintf("node %s doesn't answer the metadata leader", change.Member.Node)
 		}
-		c.Kind = group.Add
+		change.Kind = group.Add
 	case atollpb.GroupChangeKind_GROUP_CHANGE_KIND_REMOVE:
-		c.Kind = group.Remove
+		change.Kind = group.Remove
 	default:
-		return c, "the requested kind of change to the group's configuration is unknown"
+		return change, "the requested kind of change to the group's configuration is unknown"
 	}
-	return c, ""
+	return change, ""
 }

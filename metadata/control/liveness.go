@@ -18,36 +18,81 @@ const (
 
 // liveness is what the metadata leader knows about a data node from the node's stream of heartbeats.
 type liveness struct {
+	// contact is what the attempts to reach the node have last shown:
+	//
+	//   - UNSPECIFIED: the first attempt is still in progress.
+	//   - ANSWERS: a heartbeat has arrived.
+	//   - REFUSED: the node's port has refused a connection.
+	//   - SILENT: an attempt has ended in another way, without any heartbeat.
+	//
+	// When a working stream breaks, contact stays ANSWERS until the next attempt has a result.
 	contact atollpb.Contact
 	since   time.Time // When contact last changed.
-	last    *atollpb.AttendResponse
-	lastAt  time.Time
-	slowAt  time.Time // When a heartbeat last reported a slow disk.
-	fullAt  time.Time // When the heartbeats last began to report a full disk.
 
-	probationEnd time.Time // See probationTime.
+	// last is the node's latest heartbeat, or nil before the first.
+	//
+	// It is kept when the node becomes unreachable, because the epochs that the node has rejected and the end of its log still matter. It
+	// may also be from before a reboot. A decision about the node's present health must use liveHeartbeat instead.
+	last   *atollpb.AttendResponse
+	lastAt time.Time // When last arrived.
+
+	slowAt time.Time // When a heartbeat last reported a slow disk. See successorHealthyFor.
+	fullAt time.Time // When the heartbeats last began to report a full disk. See diskReportLag.
+
+	// probationEnd is the time until which the node doesn't count as current, because it has missed a switchover's deadline. Until then,
+	// each heartbeat that shows the node to be slow or behind restarts the probation. Such a heartbeat never begins one.
+	probationEnd time.Time
 
 	promiseRefusal string // The reason why the node refused the last request for a promise, or "".
 
-	conn *nodeConn // The connection of the stream, or nil while there is no stream.
-	stop context.CancelFunc
+	// conn is the connection on which the last heartbeat arrived, or nil after a stream has broken. Requests for promises borrow it, so
+	// that a failover needn't connect first. It belongs to streamLiveness, which may close it at any time.
+	conn *nodeConn
+
+	stop context.CancelFunc // Ends the node's watchNode goroutine.
 }
 
-func (a *liveness) fillMemberState(m *atollpb.MemberState) {
-	m.Contact, m.ContactMs = a.contact, time.Since(a.since).Milliseconds()
-	if t := a.last; t != nil {
-		m.ToldMs = time.Since(a.lastAt).Milliseconds()
-		m.Member, m.Written, m.Obeys, m.Stopping, m.Unfit = t.Member, t.Written, t.Obeys, t.Stopping, t.Unfit
-		if t.Stalled && a.contact == atollpb.Contact_CONTACT_ANSWERS {
-			m.StalledMs = t.DiskWaitMs
-		}
+func (l *liveness) fillMemberState(member *atollpb.MemberState) {
+	member.Contact = l.contact
+	member.ContactMs = time.Since(l.since).Milliseconds()
+	heartbeat := l.last
+	if heartbeat == nil {
+		return
+	}
+	member.ToldMs = time.Since(l.lastAt).Milliseconds()
+	member.Member = heartbeat.Member
+	member.Written = heartbeat.Written
+	member.Obeys = heartbeat.Obeys
+	member.Stopping = heartbeat.Stopping
+	member.Unfit = heartbeat.Unfit
+	if heartbeat.Stalled && l.contact == atollpb.Contact_CONTACT_ANSWERS {
+		member.StalledMs = heartbeat.DiskWaitMs
 	}
 }
 
-func (a *liveness) setContact(c atollpb.Contact) {
-	if a.contact != c {
-		a.contact, a.since = c, time.Now()
+func (l *liveness) setContact(contact atollpb.Contact) {
+	if l.contact != contact {
+		l.contact = contact
+		l.since = time.Now()
 	}
+}
+
+// contactWith returns the contact with a node, which is unspecified if the node isn't watched. The caller must hold mu.
+func (fc *failoverController) contactWith(id string) atollpb.Contact {
+	if live := fc.nodes[id]; live != nil {
+		return live.contact
+	}
+	return atollpb.Contact_CONTACT_UNSPECIFIED
+}
+
+// streamConn returns the connection of a node's liveness stream, or nil if there is none.
+func (fc *failoverController) streamConn(id string) *nodeConn {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	if live := fc.nodes[id]; live != nil {
+		return live.conn
+	}
+	return nil
 }
 
 // watchNodes opens a heartbeat stream to each node of the group that has no stream yet. It closes the streams of nodes
@@ -61,13 +106,13 @@ func (fc *failoverController) watchNodes(ctx context.Context, r group.Record) {
 		if fc.nodes[n.Node] != nil {
 			continue
 		}
-		ctx, end := context.WithCancel(ctx)
-		fc.nodes[n.Node] = &liveness{since: time.Now(), stop: end}
+		ctx, stop := context.WithCancel(ctx)
+		fc.nodes[n.Node] = &liveness{since: time.Now(), stop: stop}
 		fc.wg.Go(func() { fc.watchNode(ctx, n.Node) })
 	}
-	for id, a := range fc.nodes {
+	for id, live := range fc.nodes {
 		if !known[id] {
-			a.stop()
+			live.stop()
 			delete(fc.nodes, id)
 		}
 	}
@@ -79,7 +124,9 @@ func (fc *failoverController) watchNode(ctx context.Context, id string) {
 	backoff := retry.Backoff{Min: redialMin, Max: redialMax}
 	for first := true; ctx.Err() == nil; first = false {
 		began := time.Now()
-		if lasted := fc.streamLiveness(ctx, id) && time.Since(began) >= redialMax; lasted || first {
+		answered := fc.streamLiveness(ctx, id)
+		lasted := answered && time.Since(began) >= redialMax
+		if lasted || first {
 			backoff.Reset()
 		} else {
 			backoff.Wait(ctx)
@@ -93,13 +140,14 @@ func (fc *failoverController) streamLiveness(ctx context.Context, id string) (an
 	fc.mu.Lock()
 	promiseCount := fc.promiseCount
 	fc.mu.Unlock()
-	l, err := fc.dialer.connect(fc.state().Node(id).GetClusterAddr())
+	conn, err := fc.dialer.connect(fc.state().Node(id).GetClusterAddr())
 	if err == nil {
-		err = l.receiveHeartbeats(ctx, &atollpb.AttendRequest{ClusterId: fc.cluster, ToNodeId: id, GroupId: fc.id}, fc.scale.Scale(LiveMax), func(heartbeat *atollpb.AttendResponse) {
+		request := &atollpb.AttendRequest{ClusterId: fc.cluster, ToNodeId: id, GroupId: fc.id}
+		err = conn.receiveHeartbeats(ctx, request, fc.scale.Scale(LiveMax), func(heartbeat *atollpb.AttendResponse) {
 			answered = true
-			fc.heartbeatReceived(id, l, heartbeat)
+			fc.heartbeatReceived(id, conn, heartbeat)
 		})
-		defer func() { _ = l.Close() }()
+		defer func() { _ = conn.Close() }()
 	}
 	if ctx.Err() != nil {
 		return answered
@@ -110,61 +158,59 @@ func (fc *failoverController) streamLiveness(ctx context.Context, id string) (an
 }
 
 // streamEnded records how a node's heartbeat stream ended. promiseCount is the value of fc.promiseCount before the
-// attempt to connect. A refused connection can show that the primary is gone only if no member's promise to reject that
-// primary has arrived since. Otherwise the primary may have restarted and obtained a lease in between.
+// attempt to connect. That field explains why a refused connection counts only if the value is unchanged.
 func (fc *failoverController) streamEnded(id string, answered, refused bool, promiseCount uint64) {
 	_, r, ok := fc.refreshFailoverConfig()
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	a := fc.nodes[id]
-	if a == nil {
+	live := fc.nodes[id]
+	if live == nil {
 		return
 	}
-	a.conn = nil
+	live.conn = nil
 	switch {
 	case answered: // A working stream broke. The next attempt shows whether the process is gone.
 	case refused:
-		changed := a.contact != atollpb.Contact_CONTACT_REFUSED
-		a.setContact(atollpb.Contact_CONTACT_REFUSED)
+		changed := live.contact != atollpb.Contact_CONTACT_REFUSED
+		wasGone := fc.watch.Gone
+		live.setContact(atollpb.Contact_CONTACT_REFUSED)
 		if ok && promiseCount == fc.promiseCount {
-			next := fc.watch.ForgetPromise(id)
+			fc.watch = fc.watch.ForgetPromise(id)
 			if fc.trustsRefusal(r) {
-				next = next.MarkProcessDead(r, id)
+				fc.watch = fc.watch.MarkProcessDead(r, id)
 			}
-			changed = changed || next.Gone != fc.watch.Gone
-			fc.watch = next
 		}
-		if changed {
+		if changed || fc.watch.Gone != wasGone {
 			fc.wake()
 		}
 	default:
-		a.setContact(atollpb.Contact_CONTACT_SILENT)
+		live.setContact(atollpb.Contact_CONTACT_SILENT)
 	}
 }
 
 // trustsRefusal reports whether a refused connection counts as the end of the primary's process. By default it does only for an
 // operator's promotion in a group without automatic failover, whose primary has no lease that could expire.
 func (fc *failoverController) trustsRefusal(r group.Record) bool {
-	return fc.failoverOnRefusal || r.Failover != group.On && fc.state().Group(fc.id).GetPromotion() != nil
+	manualPromotion := r.Failover != group.On && fc.state().Group(fc.id).GetPromotion() != nil
+	return fc.failoverOnRefusal || manualPromotion
 }
 
 // heartbeatReceived stores a node's heartbeat, and wakes the controller if the node's status has changed.
-func (fc *failoverController) heartbeatReceived(id string, l *nodeConn, heartbeat *atollpb.AttendResponse) {
+func (fc *failoverController) heartbeatReceived(id string, conn *nodeConn, heartbeat *atollpb.AttendResponse) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	a := fc.nodes[id]
-	if a == nil || heartbeat.GetMember().GetNode() != id {
+	live := fc.nodes[id]
+	if live == nil || heartbeat.GetMember().GetNode() != id {
 		return
 	}
-	before := a.last
-	changed := a.contact != atollpb.Contact_CONTACT_ANSWERS || before.GetObeys() != heartbeat.Obeys || before.GetStopping() != heartbeat.Stopping || before.GetUnfit() != heartbeat.Unfit
-	changed = changed || before.GetCutOffEpoch() != heartbeat.CutOffEpoch || before.GetWitnessOf() != heartbeat.WitnessOf
-	a.setContact(atollpb.Contact_CONTACT_ANSWERS)
+	before := live.last
+	changed := live.contact != atollpb.Contact_CONTACT_ANSWERS || statusDiffers(before, heartbeat)
+	live.setContact(atollpb.Contact_CONTACT_ANSWERS)
 	if heartbeat.DiskWaitMs > 0 {
-		a.slowAt = time.Now()
+		live.slowAt = time.Now()
 	}
 	if heartbeat.DiskFull && !before.GetDiskFull() {
-		a.fullAt = time.Now()
+		live.fullAt = time.Now()
 	}
 	if heartbeat.SlowFsync && fc.isOnProbation(id) {
 		fc.beginProbation(id)
@@ -174,18 +220,29 @@ func (fc *failoverController) heartbeatReceived(id string, l *nodeConn, heartbea
 			fc.beginProbation(trailing)
 		}
 	}
-	a.last, a.lastAt, a.conn = heartbeat, time.Now(), l
+	live.last = heartbeat
+	live.lastAt = time.Now()
+	live.conn = conn
 	if changed {
 		fc.wake()
 	}
 }
 
+// statusDiffers reports whether a heartbeat has news that the controller must act on at once. Other news waits for the next step.
+func statusDiffers(before, after *atollpb.AttendResponse) bool {
+	return before.GetObeys() != after.Obeys ||
+		before.GetStopping() != after.Stopping ||
+		before.GetUnfit() != after.Unfit ||
+		before.GetCutOffEpoch() != after.CutOffEpoch ||
+		before.GetWitnessOf() != after.WitnessOf
+}
+
 // liveHeartbeat returns a member's last heartbeat. It returns nil if the node is unreachable, or has rebooted or
 // changed its data directory since it registered as m. The caller must hold mu.
 func (fc *failoverController) liveHeartbeat(m group.Member) *atollpb.AttendResponse {
-	a := fc.nodes[m.Node]
-	if a == nil || a.contact != atollpb.Contact_CONTACT_ANSWERS || group.MemberOf(a.last.Member) != m {
+	live := fc.nodes[m.Node]
+	if live == nil || live.contact != atollpb.Contact_CONTACT_ANSWERS || group.MemberOf(live.last.Member) != m {
 		return nil
 	}
-	return a.last
+	return live.last
 }

@@ -17,16 +17,16 @@ const probationTime = 5 * time.Second
 
 // beginProbation begins a node's probation, or restarts it. The caller must hold mu.
 func (fc *failoverController) beginProbation(id string) {
-	if a := fc.nodes[id]; a != nil {
-		a.probationEnd = time.Now().Add(fc.scale.Scale(probationTime))
+	if live := fc.nodes[id]; live != nil {
+		live.probationEnd = time.Now().Add(fc.scale.Scale(probationTime))
 	}
 }
 
 // isOnProbation reports whether a node has missed a switchover's deadline, and has not been current for probationTime since. The caller
 // must hold mu.
 func (fc *failoverController) isOnProbation(id string) bool {
-	a := fc.nodes[id]
-	return a != nil && time.Now().Before(a.probationEnd)
+	live := fc.nodes[id]
+	return live != nil && time.Now().Before(live.probationEnd)
 }
 
 // whyNotCurrent returns why a member could not take over within a switchover's pause, as a sentence without a subject, or "". The caller
@@ -78,12 +78,14 @@ func (fc *failoverController) hasRoom(n group.Node) bool {
 // then those that were not the target of the last failed switchover. The caller must hold mu.
 func (fc *failoverController) bestSuccessor(r group.Record) string {
 	candidates := preferNodes(fc.switchoverCandidates(r), fc.hasRoom)
-	candidates = preferNodes(candidates, func(n group.Node) bool { return n.Node != fc.failedTarget })
-	best, end := "", group.Position{}
+	candidates = preferNodes(candidates, func(n group.Node) bool { return n.Node != fc.switchovers.failedTarget })
+	var best string
+	var bestEnd group.Position
 	for _, n := range candidates {
-		at := logEndOf(fc.liveHeartbeat(n.Member))
-		if best == "" || isAhead(at, end) {
-			best, end = n.Node, at
+		end := logEndOf(fc.liveHeartbeat(n.Member))
+		if best == "" || isAhead(end, bestEnd) {
+			best = n.Node
+			bestEnd = end
 		}
 	}
 	return best

@@ -24,18 +24,48 @@ const epochAgeMin = 200 * time.Millisecond
 // second, and sends a heartbeat once a second.
 const diskReportLag = 2500 * time.Millisecond
 
+// failuresMax bounds switchoverState.failures.
+const failuresMax = 16
+
+// switchoverState is what a failover controller remembers of its group's switchovers. A switchover is identified by the revision at
+// which its promotion was stored.
+type switchoverState struct {
+	// pendingRevision identifies the switchover that the controller has seen last, and pendingSince is when it first saw it.
+	//
+	// The wait for the target (promotionMax) counts from then, and not from the request. A new metadata leader therefore waits the full
+	// time again.
+	pendingRevision uint64
+	pendingSince    time.Time
+
+	// failures has the reasons why recent switchovers have failed.
+	//
+	// A failed switchover stays in the metadata until it is aborted or a new epoch begins. Its entry keeps the controller from trying it
+	// again meanwhile, and then gives the requester the reason. The map is emptied when it is full.
+	failures map[uint64]string
+
+	// failedTarget is the target of the last switchover that has failed. bestSuccessor prefers any other node.
+	failedTarget string
+
+	// nextAutoAt is the earliest time for an automatic switchover. Even a failed switchover may pause the writes, so each failure
+	// delays the next one by autoBackoff. A change of the primary resets the backoff. Requested switchovers are not delayed.
+	nextAutoAt  time.Time
+	autoBackoff retry.Backoff
+}
+
 // stepSwitchover advances the group's pending switchover. The primary keeps taking writes until the target is ready to
 // lead. acted is false if there is nothing to do but wait, and busy is true if the step must be retried.
-func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record, p *atollpb.Promotion) (acted, busy bool) {
+func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record, promotion *atollpb.Promotion) (acted, busy bool) {
 	fc.mu.Lock()
-	_, failed := fc.failed[p.Revision]
-	if fc.plannedRevision != p.Revision {
-		fc.plannedRevision, fc.plannedAt = p.Revision, time.Now()
+	_, failed := fc.switchovers.failures[promotion.Revision]
+	if fc.switchovers.pendingRevision != promotion.Revision {
+		fc.switchovers.pendingRevision = promotion.Revision
+		fc.switchovers.pendingSince = time.Now()
 	}
-	since := fc.plannedAt
+	since := fc.switchovers.pendingSince
 	delay := fc.scale.Scale(epochAgeMin) - time.Since(fc.epochChangedAt)
-	why, unknown := fc.switchoverBlocker(r, p.Target), fc.firstContactPending(r.Primary.Node) || fc.firstContactPending(p.Target)
-	replaces := r.Failover != group.On && fc.watch.Gone && r.MayLead(memberOf(r, p.Target)) && fc.liveHeartbeat(memberOf(r, p.Target)) != nil
+	why := fc.switchoverBlocker(r, promotion.Target)
+	contactPending := fc.firstContactPending(r.Primary.Node) || fc.firstContactPending(promotion.Target)
+	replacesGone := fc.canReplaceGonePrimary(r, promotion.Target)
 	fc.mu.Unlock()
 	switch {
 	case failed: // The failover logic now gives the primary a new epoch, which also clears the promotion.
@@ -44,44 +74,55 @@ func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record
 		retry.Sleep(ctx, delay)
 		return true, false
 	case why == "":
-		return true, !fc.switchOver(ctx, r, p)
-	case replaces:
-		if fc.replaceGonePrimary(ctx, r, p) {
+		done := fc.switchOver(ctx, r, promotion)
+		return true, !done
+	case replacesGone:
+		if fc.replaceGonePrimary(ctx, r, promotion) {
 			return true, false
 		}
 		if time.Since(since) < fc.promotionMax {
 			return true, true
 		}
 		why = fmt.Sprintf("the process of node %s is gone, but no node could take over", r.Primary.Node)
-	case unknown: // Wait for first contact: the previous leader may already have stopped the primary for this switchover.
+	case contactPending: // Wait for first contact: the previous leader may already have stopped the primary for this switchover.
 		return true, true
 	case time.Since(since) < fc.promotionMax:
 		return false, false
 	}
-	fc.abortSwitchover(ctx, r, p, why)
+	fc.abortSwitchover(ctx, r, promotion, why)
 	return true, false
+}
+
+// canReplaceGonePrimary reports whether replaceGonePrimary applies. The caller must hold mu.
+func (fc *failoverController) canReplaceGonePrimary(r group.Record, target string) bool {
+	if r.Failover == group.On || !fc.watch.Gone {
+		return false
+	}
+	member := memberOf(r, target)
+	return r.MayLead(member) && fc.liveHeartbeat(member) != nil
 }
 
 // firstContactPending reports whether the first attempt to reach a node is still in progress. The caller must hold mu.
 func (fc *failoverController) firstContactPending(id string) bool {
-	a := fc.nodes[id]
-	return a != nil && a.contact == atollpb.Contact_CONTACT_UNSPECIFIED
+	live := fc.nodes[id]
+	return live != nil && live.contact == atollpb.Contact_CONTACT_UNSPECIFIED
 }
 
 // switchoverBlocker returns why target can't take over now, or "" if it can. The caller must hold mu.
 func (fc *failoverController) switchoverBlocker(r group.Record, target string) string {
-	m := memberOf(r, target)
+	member := memberOf(r, target)
 	switch {
 	case fc.liveHeartbeat(r.Primary) == nil && r.Failover == group.Off:
 		return fmt.Sprintf("the primary, node %s, doesn't answer, and may still serve clients while failover is off: stop its process, or shut down its machine and use --accept-loss", r.Primary.Node)
 	case fc.liveHeartbeat(r.Primary) == nil:
 		return fmt.Sprintf("the primary, node %s, doesn't answer the metadata leader", r.Primary.Node)
-	case !r.MayLead(m):
+	case !r.MayLead(member):
 		return fmt.Sprintf("node %s has not caught up with the primary yet", target)
-	case fc.liveHeartbeat(m) == nil:
+	case fc.liveHeartbeat(member) == nil:
 		return fmt.Sprintf("node %s doesn't answer the metadata leader", target)
 	}
-	if why := fc.whyNotCurrent(r, m); why != "" && !fc.liveHeartbeat(r.Primary).Stopping {
+	why := fc.whyNotCurrent(r, member)
+	if why != "" && !fc.liveHeartbeat(r.Primary).Stopping {
 		return fmt.Sprintf("node %s %s", target, why)
 	}
 	return ""
@@ -90,51 +131,51 @@ func (fc *failoverController) switchoverBlocker(r group.Record, target string) s
 // switchOver stops the primary, waits for the target to receive its whole log, and proposes the target as the new
 // primary. If the target doesn't catch up in time, the old primary gets a new epoch instead, so that writes resume. It
 // returns false if the step must be retried.
-func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
-	fc.recordFailoverStart(r, Planned, fmt.Sprintf("node %s was chosen as the new primary", p.Target))
+func (fc *failoverController) switchOver(ctx context.Context, r group.Record, promotion *atollpb.Promotion) bool {
+	fc.recordFailoverStart(r, Planned, fmt.Sprintf("node %s was chosen as the new primary", promotion.Target))
 	timeout := fc.scale.Scale(catchUpTimeout)
-	wait, cancel := context.WithTimeout(ctx, timeout)
+	stopping, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	stopped, err := fc.requestPromise(wait, r.Primary.Node, &atollpb.PromiseRequest{Epoch: r.Epoch})
+	stopped, err := fc.requestPromise(stopping, r.Primary.Node, &atollpb.PromiseRequest{Epoch: r.Epoch})
 	if ctx.Err() != nil { // The promotion stays pending for the next metadata leader.
 		return false
 	}
 	// The primary may have stopped despite the error. Its next heartbeat then shows that, and it gets a new epoch.
 	if err != nil {
-		fc.abortSwitchover(ctx, r, p, fmt.Sprintf("the primary, node %s, did not confirm that it has stopped accepting writes: %v", r.Primary.Node, err))
+		fc.abortSwitchover(ctx, r, promotion, fmt.Sprintf("the primary, node %s, did not confirm that it has stopped accepting writes: %v", r.Primary.Node, err))
 		return true
 	}
-	late, cancel := context.WithTimeout(ctx, timeout+fc.scale.Scale(latePromiseTimeout))
+	catchingUp, cancel := context.WithTimeout(ctx, timeout+fc.scale.Scale(latePromiseTimeout))
 	defer cancel()
-	_, err = fc.requestPromise(late, p.Target, promiseAfter(r, stopped.Log, timeout))
-	if err == nil && fc.proposePrimary(ctx, r.Epoch, p.Target) {
+	_, err = fc.requestPromise(catchingUp, promotion.Target, promiseAfter(r, stopped.Log, timeout))
+	if err == nil && fc.proposePrimary(ctx, r.Epoch, promotion.Target) {
 		return true
 	}
 	if ctx.Err() != nil {
 		return false
 	}
-	why := fmt.Sprintf("node %s has caught up, but its promotion was not confirmed", p.Target)
+	why := fmt.Sprintf("node %s has caught up, but its promotion was not confirmed", promotion.Target)
 	if err != nil {
-		why = fmt.Sprintf("node %s didn't catch up with the primary's log within %v: %v", p.Target, timeout, err)
+		why = fmt.Sprintf("node %s didn't catch up with the primary's log within %v: %v", promotion.Target, timeout, err)
 		fc.mu.Lock()
-		fc.beginProbation(p.Target)
+		fc.beginProbation(promotion.Target)
 		fc.mu.Unlock()
 	}
-	fc.recordSwitchoverFailure(r, p, why)
+	fc.recordSwitchoverFailure(r, promotion, why)
 	return fc.proposePrimary(ctx, r.Epoch, "")
 }
 
 // replaceGonePrimary carries out an operator's promotion when automatic failover is off and the primary's process has
 // ended. It runs an ordinary failover, but first asks the target to fence off the old primary and report its log. The
 // target therefore wins unless another member has a longer log.
-func (fc *failoverController) replaceGonePrimary(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
-	reason := fmt.Sprintf("node %s was chosen as the new primary, and the process of node %s is gone", p.Target, r.Primary.Node)
+func (fc *failoverController) replaceGonePrimary(ctx context.Context, r group.Record, promotion *atollpb.Promotion) bool {
+	reason := fmt.Sprintf("node %s was chosen as the new primary, and the process of node %s is gone", promotion.Target, r.Primary.Node)
 	fc.recordFailoverStart(r, Planned, reason)
-	wait, cancel := context.WithTimeout(ctx, fc.scale.Scale(promiseTimeout))
+	asking, cancel := context.WithTimeout(ctx, fc.scale.Scale(promiseTimeout))
 	defer cancel()
-	if !fc.hasPromised(memberOf(r, p.Target)) {
-		if _, err := fc.requestPromise(wait, p.Target, &atollpb.PromiseRequest{Epoch: r.Epoch}); err != nil {
-			fc.log.Debug("no promise", "node_id", p.Target, "epoch", r.Epoch, "err", err)
+	if !fc.hasPromised(memberOf(r, promotion.Target)) {
+		if _, err := fc.requestPromise(asking, promotion.Target, &atollpb.PromiseRequest{Epoch: r.Epoch}); err != nil {
+			fc.log.Debug("no promise", "node_id", promotion.Target, "epoch", r.Epoch, "err", err)
 			return false
 		}
 	}
@@ -149,38 +190,41 @@ func replaceable(g *atollpb.Group, target string) bool {
 }
 
 // abortSwitchover records why a switchover failed, and removes the pending promotion from the metadata.
-func (fc *failoverController) abortSwitchover(ctx context.Context, r group.Record, p *atollpb.Promotion, why string) {
-	fc.recordSwitchoverFailure(r, p, why)
-	if _, err := fc.propose(ctx, &raftfsm.AbortPromotion{PromotionRevision: p.Revision}); err != nil {
+func (fc *failoverController) abortSwitchover(ctx context.Context, r group.Record, promotion *atollpb.Promotion, why string) {
+	fc.recordSwitchoverFailure(r, promotion, why)
+	if _, err := fc.propose(ctx, &raftfsm.AbortPromotion{PromotionRevision: promotion.Revision}); err != nil {
 		fc.log.Debug("the promotion isn't aborted", "err", err)
 	}
 }
 
 // recordSwitchoverFailure stores and logs why a switchover failed, and delays the next automatic switchover.
-func (fc *failoverController) recordSwitchoverFailure(r group.Record, p *atollpb.Promotion, why string) {
-	fc.recordFailoverStart(r, Planned, fmt.Sprintf("node %s was chosen as the new primary", p.Target))
+func (fc *failoverController) recordSwitchoverFailure(r group.Record, promotion *atollpb.Promotion, why string) {
+	fc.recordFailoverStart(r, Planned, fmt.Sprintf("node %s was chosen as the new primary", promotion.Target))
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	if len(fc.failed) >= failedMax {
-		clear(fc.failed)
+	if len(fc.switchovers.failures) >= failuresMax {
+		clear(fc.switchovers.failures)
 	}
-	fc.failed[p.Revision], fc.last.Failed = why, why
-	fc.failedTarget = p.Target
-	fc.autoSwitchoverAt = time.Now().Add(fc.autoSwitchoverBackoff.Next())
-	fc.log.Warn("the switchover was aborted", "target", p.Target, "primary", r.Primary.Node, "why", why)
+	fc.switchovers.failures[promotion.Revision] = why
+	fc.progress.report.Failed = why
+	fc.switchovers.failedTarget = promotion.Target
+	fc.switchovers.nextAutoAt = time.Now().Add(fc.switchovers.autoBackoff.Next())
+	fc.log.Warn("the switchover was aborted", "target", promotion.Target, "primary", r.Primary.Node, "why", why)
 }
 
 // beginAutoSwitchover begins a switchover if the primary is draining, stopping, unfit to lead or cut off from other groups, and another
 // node can take over.
 func (fc *failoverController) beginAutoSwitchover(ctx context.Context, r group.Record) {
 	fc.mu.Lock()
-	why, target := fc.autoSwitchoverReason(r), fc.bestSuccessor(r)
-	wait := time.Until(fc.autoSwitchoverAt)
+	why := fc.autoSwitchoverReason(r)
+	target := fc.bestSuccessor(r)
+	wait := time.Until(fc.switchovers.nextAutoAt)
 	stalled := fc.liveHeartbeat(r.Primary).GetStalled() // It can't take part in a switchover.
 	fc.mu.Unlock()
 	possible := target != "" && wait <= 0 && !stalled
 	suspected := possible && r.Failover == group.On && fc.findBrokenLinks().suspects(r.Primary.Node)
-	if fc.links.observe(r, suspected, fc.scale.Scale(linkBrokenFor)) {
+	linkIsBroken := fc.links.observe(r, suspected, fc.scale.Scale(linkBrokenFor))
+	if linkIsBroken {
 		why = "its link to another group's primary is broken"
 	}
 	if why == "" || !possible {

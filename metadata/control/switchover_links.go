@@ -39,7 +39,8 @@ func (c *Controller) findBrokenLinks() brokenLinks {
 	unreachable := map[string][]string{} // Has an element for each live primary.
 	c.mu.Lock()
 	for g := range state.Groups() {
-		if last := c.reports[g.Primary]; time.Since(last.at) <= c.livenessTimeout() {
+		last := c.reports[g.Primary]
+		if time.Since(last.at) <= c.livenessTimeout() {
 			unreachable[g.Primary] = last.report.GetHealth().GetUnreachable()
 		}
 	}
@@ -57,10 +58,15 @@ func (c *Controller) findBrokenLinks() brokenLinks {
 
 // linkWatch decides when broken links cause a switchover. Only the failover controller's own goroutine uses it.
 type linkWatch struct {
-	epoch           uint64
-	suspectSince    time.Time // Zero unless the epoch's primary is suspected.
-	lastSuspectedAt time.Time // When any primary was last suspected.
+	// suspectSince is when the primary of epoch began to be suspected without a break. It is zero while the primary is not suspected.
+	// A new epoch starts the wait over, so that a new primary doesn't inherit the suspicion.
+	suspectSince time.Time
+	epoch        uint64
+
+	// attempts counts the switchovers that broken links have caused, over all epochs. Each doubles the next wait. The count is reset
+	// when a suspicion arises more than linkHealedAfter after lastSuspectedAt.
 	attempts        int
+	lastSuspectedAt time.Time // When any primary was last suspected.
 }
 
 // observe records whether the primary is suspected now, and reports whether a switchover must begin.

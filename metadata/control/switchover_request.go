@@ -17,47 +17,48 @@ import (
 // HandleSwitchover implements the Metadata.HandOver RPC, by which a data node requests or aborts a switchover. It records
 // the promotion in the metadata, and waits until the failover controller has carried it out. A follower forwards the
 // request to the leader.
-func (c *Controller) HandleSwitchover(ctx context.Context, r *atollpb.HandOverRequest, o consensus.ProposeOptions) (*atollpb.HandOverResponse, error) {
-	g := c.node.State().GroupOfNode(r.NodeId)
-	fc, _, leader, err := c.routeGroupRequest(r.ClusterId, g.GetId(), r.Forwarded)
+func (c *Controller) HandleSwitchover(ctx context.Context, request *atollpb.HandOverRequest, options consensus.ProposeOptions) (*atollpb.HandOverResponse, error) {
+	g := c.node.State().GroupOfNode(request.NodeId)
+	fc, _, leader, err := c.routeGroupRequest(request.ClusterId, g.GetId(), request.Forwarded)
 	if err != nil {
 		return nil, err
 	}
 	if leader != nil {
-		r.Forwarded = true
-		return leader.HandOver(ctx, r)
+		request.Forwarded = true
+		return leader.HandOver(ctx, request)
 	}
 	refused := func(format string, args ...any) (*atollpb.HandOverResponse, error) {
 		return &atollpb.HandOverResponse{Refused: fmt.Sprintf(format, args...)}, nil
 	}
-	if r.Abort {
+	if request.Abort {
 		if g.Promotion == nil {
 			return refused("no switchover is in progress")
 		}
-		_, err := c.node.Propose(ctx, &raftfsm.AbortPromotion{PromotionRevision: g.Promotion.Revision}, o)
+		_, err := c.node.Propose(ctx, &raftfsm.AbortPromotion{PromotionRevision: g.Promotion.Revision}, options)
 		return fc.switchoverResponse(g.Primary, "", err)
 	}
-	target, why := fc.switchoverTarget(r)
+	target, why := fc.switchoverTarget(request)
 	if why != "" {
 		return refused("%s", why)
 	}
 	if target == "" { // The switchover is not needed, or has already happened.
 		return fc.switchoverResponse("", "", nil)
 	}
-	target, begun, err := c.beginPromotion(ctx, fc, target, r.Target == "", o)
+	anyTarget := request.Target == ""
+	target, begun, err := c.beginPromotion(ctx, fc, target, anyTarget, options)
 	if err != nil {
 		return fc.switchoverResponse(target, "", err)
 	}
-	fc.log.Info("a switchover was requested", "to", target, "by", r.NodeId, "reason", r.Reason)
+	fc.log.Info("a switchover was requested", "to", target, "by", request.NodeId, "reason", request.Reason)
 	wait := c.config.PromotionMax
-	if r.TimeoutMs > 0 {
-		wait = min(wait, time.Duration(r.TimeoutMs)*time.Millisecond)
+	if request.TimeoutMs > 0 {
+		wait = min(wait, time.Duration(request.TimeoutMs)*time.Millisecond)
 	}
 	if fc.awaitSwitchover(ctx, begun, wait) {
 		return fc.switchoverResponse(target, fc.switchoverFailure(begun), nil)
 	}
-	o.TokenID = "" // The timeout ends the switchover, even if the requester's token is gone by now.
-	_, err = c.node.Propose(context.WithoutCancel(ctx), &raftfsm.AbortPromotion{PromotionRevision: begun}, o)
+	options.TokenID = "" // The timeout ends the switchover, even if the requester's token is gone by now.
+	_, err = c.node.Propose(context.WithoutCancel(ctx), &raftfsm.AbortPromotion{PromotionRevision: begun}, options)
 	if errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeConflict}) { // The promotion ended just before the abort.
 		err = nil
 	}
@@ -68,10 +69,12 @@ func (c *Controller) HandleSwitchover(ctx context.Context, r *atollpb.HandOverRe
 // promotion is already pending, it returns the pending promotion instead, provided that the targets match or anyTarget
 // is set. That case is common, because the failover controller begins a promotion by itself when the primary is
 // stopping.
-func (c *Controller) beginPromotion(ctx context.Context, fc *failoverController, target string, anyTarget bool, o consensus.ProposeOptions) (string, uint64, error) {
-	begun, err := c.node.Propose(ctx, &raftfsm.BeginPromotion{Target: target}, o)
-	if p := fc.state().Group(fc.id).GetPromotion(); err != nil && p != nil && (anyTarget || p.Target == target) {
-		return p.Target, p.Revision, nil
+func (c *Controller) beginPromotion(ctx context.Context, fc *failoverController, target string, anyTarget bool, options consensus.ProposeOptions) (string, uint64, error) {
+	begun, err := c.node.Propose(ctx, &raftfsm.BeginPromotion{Target: target}, options)
+	pending := fc.state().Group(fc.id).GetPromotion()
+	canJoin := pending != nil && (anyTarget || pending.Target == target)
+	if err != nil && canJoin {
+		return pending.Target, pending.Revision, nil
 	}
 	return target, begun.Revision, err
 }
@@ -86,39 +89,40 @@ func (fc *failoverController) switchoverResponse(target, why string, err error) 
 		return nil, unavailable(err)
 	}
 	g, _, _ := fc.refreshFailoverConfig()
-	r := &atollpb.HandOverResponse{Revision: g.GetEpoch(), Primary: g.GetPrimary()}
-	if target != "" && target != r.Primary {
-		r.Refused = cmp.Or(why, "the switchover was abandoned")
+	response := &atollpb.HandOverResponse{Revision: g.GetEpoch(), Primary: g.GetPrimary()}
+	if target != "" && target != response.Primary {
+		response.Refused = cmp.Or(why, "the switchover was abandoned")
 	}
-	return r, nil
+	return response, nil
 }
 
 // switchoverFailure returns why the switchover that began at a revision failed, or "" if no failure is known.
 func (fc *failoverController) switchoverFailure(promotion uint64) string {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	return fc.failed[promotion]
+	return fc.switchovers.failures[promotion]
 }
 
 // switchoverTarget returns the node that a switchover request should promote, or the reason why there is none. Both are
 // empty if nothing needs to be done: the named target is already the primary, or no target is named and the requesting
 // node is not the primary.
-func (fc *failoverController) switchoverTarget(r *atollpb.HandOverRequest) (target, why string) {
+func (fc *failoverController) switchoverTarget(request *atollpb.HandOverRequest) (target, why string) {
 	_, record, _ := fc.refreshFailoverConfig()
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	switch {
-	case r.Target == record.Primary.Node, r.Target == "" && r.NodeId != record.Primary.Node:
+	case request.Target == record.Primary.Node, request.Target == "" && request.NodeId != record.Primary.Node:
 		return "", ""
-	case r.Target == "":
-		if target = fc.bestSuccessor(record); target == "" {
+	case request.Target == "":
+		target = fc.bestSuccessor(record)
+		if target == "" {
 			return "", "no other node is both in sync and reachable, and quick enough to take over"
 		}
 		return target, ""
-	case !slices.ContainsFunc(record.Nodes, func(n group.Node) bool { return n.Node == r.Target }):
-		return "", fmt.Sprintf("node %q isn't in the group", r.Target)
+	case !slices.ContainsFunc(record.Nodes, func(n group.Node) bool { return n.Node == request.Target }):
+		return "", fmt.Sprintf("node %q isn't in the group", request.Target)
 	}
-	return r.Target, ""
+	return request.Target, ""
 }
 
 // awaitSwitchover waits until the switchover that began at a revision has succeeded or failed. It returns false if wait
@@ -128,7 +132,8 @@ func (fc *failoverController) awaitSwitchover(ctx context.Context, revision uint
 	defer timer.Stop()
 	for {
 		changed := fc.changed()
-		if g := fc.state().Group(fc.id); g.GetPromotion().GetRevision() != revision {
+		pending := fc.state().Group(fc.id).GetPromotion()
+		if pending.GetRevision() != revision {
 			return true
 		}
 		select {
