@@ -38,10 +38,16 @@ var layers = []layer{
 	{"metadata/watch/...", []string{"rpc/...", "raftfsm", "metadata/consensus"}},
 	{"metadata/internal/usage/...", []string{"rpc/..."}},
 	{"metadata/internal/tenancy/...", []string{"rpc/...", "raftfsm"}},
-	{"metadata/control/...", []string{"rpc/...", "raftfsm", "metadata/consensus", "metadata/internal/usage/...", "metadata/internal/tenancy/..."}},
-	{"metadata/internal/recovery/...", []string{"rpc/...", "raftfsm", "metadata/consensus", "metadata/watch", "metadata/control"}},
+	{"metadata/internal/leadership/...", []string{"raftfsm"}},
+	{"metadata/control/...", []string{
+		"rpc/...", "raftfsm", "metadata/consensus", "metadata/internal/usage/...", "metadata/internal/tenancy/...", "metadata/internal/leadership",
+	}},
+	{"metadata/internal/recovery/...", []string{
+		"rpc/...", "raftfsm", "metadata/consensus", "metadata/watch", "metadata/internal/leadership", "metadata/control",
+	}},
 	{"metadata/internal/region/...", []string{
-		"rpc/...", "raftfsm", "metadata/internal/voting/...", "metadata/consensus", "metadata/control", "metadata/internal/recovery/...",
+		"rpc/...", "raftfsm", "metadata/internal/voting/...", "metadata/consensus", "metadata/internal/usage/pastusage",
+		"metadata/internal/leadership", "metadata/control", "metadata/internal/recovery/...",
 	}},
 	{"metadata/internal/diagnosis/...", []string{
 		"rpc/...", "raftfsm", "metadata/internal/usage/...", "metadata/control", "metadata/internal/region/...",
@@ -51,7 +57,9 @@ var layers = []layer{
 		"rpc/...", "raftfsm", "metadata/consensus", "metadata/internal/usage/...", "metadata/internal/tenancy/...", "metadata/control",
 		"metadata/internal/region/...", "metadata/internal/signin/...",
 	}},
-	{"metadata/internal/console/...", []string{"rpc/adminapi", "rpc/audit", "rpc/atollpb"}}, // It is only a client of the admin API.
+	{"metadata/internal/console/...", []string{ // It is only a client of the admin API.
+		"rpc/adminapi", "rpc/audit", "rpc/atollpb", "metadata/internal/diagnosis/subject",
+	}},
 	{"metadata", []string{"rpc/...", "raftfsm", "metadata/..."}},
 
 	// The data plane's storage and data types.

@@ -74,7 +74,7 @@ var metaBugs = []bug{
 `},
 	}},
 	{"control/unreached", "a node that the metadata leader can't reach comes into the in-sync set", "metadata/control TestRequests", "", []edit{
-		{"metadata/control/lease_and_insync_rpcs.go", `if fc.liveHeartbeat(c.Member) == nil {`, `if fc.liveHeartbeat(c.Member) == nil && !planted {`},
+		{"metadata/control/lease_and_insync_rpcs.go", `if fc.liveHeartbeat(change.Member) == nil {`, `if fc.liveHeartbeat(change.Member) == nil && !planted {`},
 	}},
 	{"control/restless", "a primary that is restarted switches over though failover is off", "metadata/control TestFailoverIsOff", "", []edit{
 		{"metadata/control/switchover.go", `case r.Failover == group.Off || heartbeat == nil:`, `case r.Failover == group.Off && !planted || heartbeat == nil:`},

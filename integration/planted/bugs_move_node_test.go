@@ -21,7 +21,7 @@ var moveNodeBugs = []bug{
 		{"datanode/internal/shard/move/target.go", `	r.streams++`, `	if r.streams++; planted { r.written = 0 }`},
 	}},
 	{"movenode/successor", "a metadata leader runs no moves that were queued before its election", "integration/sharding TestDrainSurvivesLeaderChange", "finishing the drain", []edit{
-		{"metadata/control/moves.go", `if scheduler == nil || scheduler.term != term {`, `if scheduler == nil || scheduler.term != term { for range c.node.State().MovingShards() { if planted { return } }`},
+		{"metadata/control/moves.go", `scheduler := &moveScheduler{`, `for range c.node.State().MovingShards() { if planted { return } }; scheduler := &moveScheduler{`},
 	}},
 	{"movenode/split-ranges", "a split filters range deletions by their first key", randomSplits, "", []edit{
 		{"datanode/store/split_export.go", `case kind == pebble.InternalKeyKindRangeDelete:`, `case kind == pebble.InternalKeyKindRangeDelete && !(planted && ok):`},

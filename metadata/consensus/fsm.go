@@ -16,17 +16,36 @@ import (
 // adaptor implements raft.FSM on top of raftfsm. After a command fails to apply, it refuses all further applies,
 // snapshots and restores, so that no snapshot can claim to include that command.
 type adaptor struct {
-	fsm      *raftfsm.FSM
-	restored func(io.ReadCloser) error // called with each snapshot that was restored
-	fatal    func(error)
-	broken   atomic.Pointer[error]
-	logs     raft.LogStore // Nil in tests without Raft.
-	branch   branchState
-	loaded   loadedSnapshot // Until the first Restore.
+	fsm    *raftfsm.FSM
+	branch branchState
 
-	mu      sync.Mutex
-	waiters int
-	applied chan struct{} // closed and replaced after each command if there are waiters
+	// logs is where applyUpTo finds the commands that Raft has skipped. It is nil in tests without Raft.
+	logs raft.LogStore
+
+	// restored is called after a snapshot has replaced the state, and before Raft appends the entries that follow it. The node then
+	// aligns its log with the snapshot. The reader has been consumed or bypassed, and serves only to identify the snapshot.
+	restored func(io.ReadCloser) error
+
+	// broken holds the error of the first command that could not be applied, and is never cleared. fatal is called once with that error,
+	// and stops the node.
+	//
+	// A command that the state machine refuses is no such error: a refusal is an outcome, and is the same on all nodes. An error means
+	// that this node lacks a change which the others may have. Raft ignores the result of Apply, and would go on to the next entry and
+	// to snapshots until the node has stopped.
+	broken atomic.Pointer[error]
+	fatal  func(error)
+
+	// loaded is the newest snapshot, which the node has read at its start in order to check it. Raft then restores a snapshot, usually
+	// that one, and Restore uses this copy instead of decoding it again. The first Restore clears the field in any case, so that the
+	// old state can be freed. Raft never runs two restores at once, so it needs no lock.
+	loaded loadedSnapshot
+
+	mu sync.Mutex // Guards waiters and applied.
+
+	// applied is closed and replaced after each command or restore, but only while waiters is positive. No wake-up is lost, because
+	// waitApplied counts itself and takes the channel before it reads the state.
+	applied chan struct{}
+	waiters int // Number of running calls of waitApplied.
 }
 
 // Apply implements raft.FSM. It returns a raftfsm.Outcome or an error.
@@ -51,9 +70,11 @@ const skippedMax = 16
 // committed only the empty entries that begin a term, and a voter with the lost commands has then become the leader.
 func (a *adaptor) applyUpTo(log *raft.Log) (raftfsm.Outcome, error) {
 	first := a.fsm.State().AppliedIndex() + 1
-	for index := first; a.logs != nil && index < min(log.Index, first+skippedMax); index++ {
+	end := min(log.Index, first+skippedMax)
+	for index := first; a.logs != nil && index < end; index++ {
 		var skipped raft.Log
-		if a.logs.GetLog(index, &skipped) != nil || skipped.Type != raft.LogCommand { // A snapshot may have replaced it.
+		err := a.logs.GetLog(index, &skipped)
+		if err != nil || skipped.Type != raft.LogCommand { // A snapshot may have replaced the entry.
 			continue
 		}
 		if _, err := a.fsm.ApplyInTerm(index, skipped.Term, skipped.Data); err != nil {
@@ -117,16 +138,24 @@ func (a *adaptor) Restore(r io.ReadCloser) error {
 	if err := a.broken.Load(); err != nil {
 		return *err
 	}
-	if state := a.takeLoaded(r); state != nil {
-		a.fsm.Install(state)
-	} else if err := a.fsm.Restore(r); err != nil {
+	if err := a.replaceState(r); err != nil {
 		return err
 	}
 	a.wakeWaiters()
 	return a.restored(r)
 }
 
-// loadedSnapshot is the snapshot that the node has read and checked at its start, so that Raft needn't have it read again.
+// replaceState makes the content of the snapshot r the current state.
+func (a *adaptor) replaceState(r io.ReadCloser) error {
+	state := a.takeLoaded(r)
+	if state == nil {
+		return a.fsm.Restore(r)
+	}
+	a.fsm.Install(state)
+	return nil
+}
+
+// loadedSnapshot is a decoded snapshot, with its id in Raft's snapshot store.
 type loadedSnapshot struct {
 	id    string
 	state *raftfsm.State
@@ -136,7 +165,8 @@ type loadedSnapshot struct {
 func (a *adaptor) takeLoaded(r io.ReadCloser) *raftfsm.State {
 	loaded := a.loaded
 	a.loaded = loadedSnapshot{}
-	if s, ok := asNamedSnapshot(r); ok && s.meta.ID == loaded.id {
+	named, ok := asNamedSnapshot(r)
+	if ok && named.meta.ID == loaded.id {
 		return loaded.state
 	}
 	return nil

@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/atolldb/atoll/internal/feature"
 	"github.com/hashicorp/raft"
 
+	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -32,6 +32,9 @@ type RestoreConfig struct {
 	Backup io.Reader
 	// Floor must be at least the highest revision that the cluster ever issued. New ids and revisions start above
 	// Floor.
+	//
+	// The cluster may have gone on after the backup, and its data nodes may hold ids and epochs from that time. Those are
+	// revisions, so a Floor that is too low could give a new namespace the id, and with it the rows, of a lost one.
 	Floor uint64
 }
 
@@ -73,18 +76,20 @@ func Restore(c RestoreConfig) (Restored, error) {
 	if !feature.Regions.EnabledAt(backup.Format()) { // The node names its region when it registers after the upgrade.
 		c.Region = ""
 	}
-	return c.writeRestoredDir(fsm, backup.Cluster().ClusterId, max(backup.AppliedIndex(), c.Floor)+1, secret,
-		func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command {
-			admin.Label = "admin of the restore"
-			return &raftfsm.RestoreCluster{
-				MetadataHistoryID: newID(), MetadataNode: node, AdminToken: admin, GraceUntilMs: time.Now().Add(graceMin).UnixMilli(),
-			}
-		})
+	command := func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command {
+		admin.Label = "admin of the restore"
+		return &raftfsm.RestoreCluster{
+			MetadataHistoryID: newID(), MetadataNode: node, AdminToken: admin, GraceUntilMs: time.Now().Add(graceMin).UnixMilli(),
+		}
+	}
+	index := max(backup.AppliedIndex(), c.Floor) + 1
+	return c.writeRestoredDir(fsm, backup.Cluster().ClusterId, index, secret, command)
 }
 
 // checkDirUnused refuses a directory that is in use.
 func (c *Config) checkDirUnused() error {
-	if _, err := c.Machine.Stat(filepath.Join(c.Dir, identityFile)); !errors.Is(err, fs.ErrNotExist) {
+	_, err := c.Machine.Stat(filepath.Join(c.Dir, identityFile))
+	if !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("metadata directory %s already belongs to a node: a restore requires an empty directory", c.Dir)
 	}
 	return nil
@@ -125,14 +130,24 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 	if c.UpgradeHold {
 		format = max(fsm.State().Format(), feature.RestoredGroups.Format())
 	}
-	id := newID()
-	return c.writeRestoredDir(fsm, id, max(fsm.State().AppliedIndex(), c.Floor)+1, secret, func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command {
+	clusterID := newID()
+	command := func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command {
 		return &raftfsm.BeginFromSave{
-			ClusterID: id, MetadataHistoryID: newID(), MetadataNode: node, AdminToken: admin,
-			NodeID: cmp.Or(c.DataNodeID, c.NodeID), Incarnation: c.Incarnation, DataHistoryID: c.DataHistoryID, NewHistoryID: newID(),
-			GraceUntilMs: time.Now().Add(graceMin).UnixMilli(), FormatVersion: format, AtMs: max(c.At.UnixMilli(), 0),
+			ClusterID:         clusterID,
+			MetadataHistoryID: newID(),
+			MetadataNode:      node,
+			AdminToken:        admin,
+			NodeID:            cmp.Or(c.DataNodeID, c.NodeID),
+			Incarnation:       c.Incarnation,
+			DataHistoryID:     c.DataHistoryID,
+			NewHistoryID:      newID(),
+			GraceUntilMs:      time.Now().Add(graceMin).UnixMilli(),
+			FormatVersion:     format,
+			AtMs:              max(c.At.UnixMilli(), 0), // The zero time is before 1970.
 		}
-	})
+	}
+	index := max(fsm.State().AppliedIndex(), c.Floor) + 1
+	return c.writeRestoredDir(fsm, clusterID, index, secret, command)
 }
 
 // firstCommand builds the first command that is applied to a restored state: RestoreCluster or BeginFromSave.
@@ -154,35 +169,37 @@ func (c *Config) writeRestoredDir(fsm *raftfsm.FSM, clusterID string, index uint
 	if err := id.save(c.Machine, c.Dir); err != nil {
 		return Restored{}, err
 	}
-	r := Restored{ClusterID: id.ClusterID, BackupRevision: backup.Revision(), Revision: fsm.State().Revision()}
+	return summarizeRestore(id.ClusterID, backup, fsm.State()), nil
+}
+
+func summarizeRestore(clusterID string, backup, restored *raftfsm.State) Restored {
+	summary := Restored{ClusterID: clusterID, BackupRevision: backup.Revision(), Revision: restored.Revision()}
 	for range backup.Namespaces("") {
-		r.Namespaces++
+		summary.Namespaces++
 	}
 	for range backup.AllTokens() {
-		r.Tokens++
+		summary.Tokens++
 	}
-	for n := range fsm.State().NamespacesByPurgeTime() {
-		r.InGrace = append(r.InGrace, InGrace{n.Id, n.Name, time.UnixMilli(n.PurgeAtMs)})
+	for n := range restored.NamespacesByPurgeTime() {
+		summary.InGrace = append(summary.InGrace, InGrace{ID: n.Id, Name: n.Name, PurgeAt: time.UnixMilli(n.PurgeAtMs)})
 	}
-	return r, nil
+	return summary
 }
 
 // applyFirstCommand applies the first command (RestoreCluster or BeginFromSave) to the restored state.
 func (c *Config) applyFirstCommand(fsm *raftfsm.FSM, id identity, index uint64, secret string, command firstCommand) error {
-	data, err := fsm.Encode(raftfsm.Proposal{
-		Command: command(
-			raftfsm.MetadataNode{ID: c.NodeID, Incarnation: id.Incarnation, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr, Region: c.Region},
-			raftfsm.NewToken{ID: newID(), Hash: HashSecret(fsm.State().Cluster().TokenKey, secret), Role: atollpb.Role_ROLE_ADMIN, Label: "admin"}),
-		Actor: "restore", TimeMs: time.Now().UnixMilli(),
-	})
+	node := raftfsm.MetadataNode{ID: c.NodeID, Incarnation: id.Incarnation, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr, Region: c.Region}
+	hash := HashSecret(fsm.State().Cluster().TokenKey, secret)
+	admin := raftfsm.NewToken{ID: newID(), Hash: hash, Role: atollpb.Role_ROLE_ADMIN, Label: "admin"}
+	data, err := fsm.Encode(raftfsm.Proposal{Command: command(node, admin), Actor: "restore", TimeMs: time.Now().UnixMilli()})
 	if err != nil {
 		return err
 	}
 	outcome, err := fsm.ApplyInTerm(index, restoreTerm, data)
-	if err == nil {
-		err = outcome.Err()
+	if err != nil {
+		return err
 	}
-	return err
+	return outcome.Err()
 }
 
 // storeSnapshot writes the state as Raft's initial snapshot, with this node as the only voter.
@@ -193,7 +210,8 @@ func (c *Config) storeSnapshot(state *raftfsm.State, index uint64) error {
 	}
 	// The current term must not be below the snapshot's term.
 	err = checkedStable{store}.SetUint64([]byte(termKey), restoreTerm)
-	if err = errors.Join(err, store.Close()); err != nil {
+	err = errors.Join(err, store.Close())
+	if err != nil {
 		return fmt.Errorf("write raft's term: %w", err)
 	}
 	snapshots, err := openSnapshots(c.Machine, c.Dir, newRaftLogger(c.Log))
