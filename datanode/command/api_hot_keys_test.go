@@ -10,21 +10,22 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 // hotKeys counts while a new session sends a pipeline, and another tenant is busy too.
-func (b *keysBench) hotKeys(pipeline ...[]string) (hot adminapi.HotKeys, replies string) {
+func hotKeys(b *exectest.KeysBench, pipeline ...[]string) (hot adminapi.HotKeys, replies string) {
 	b.Helper()
 	answer := make(chan *atollpb.AccessResponse)
 	go func() {
-		answer <- b.serve(atollpb.AccessOp_ACCESS_OP_HOT_KEYS, &atollpb.AccessRequest{DurationMs: 100})
+		answer <- b.Serve(atollpb.AccessOp_ACCESS_OP_HOT_KEYS, &atollpb.AccessRequest{DurationMs: 100})
 	}()
 	bubbletest.Wait()
-	b.bench.Do(b, b.bench.Session(b, commandtest.BWriteSecret), "GET", "foreign")
-	replies = b.bench.Pipeline(b, b.bench.Session(b, commandtest.AWriteSecret), pipeline...)
+	b.Bench.Do(b, b.Bench.Session(b, commandtest.BWriteSecret), "GET", "foreign")
+	replies = b.Bench.Pipeline(b, b.Bench.Session(b, commandtest.AWriteSecret), pipeline...)
 	got := <-answer
 	if err := json.Unmarshal(got.Result, &hot); err != nil {
 		b.Fatal(got)
@@ -43,39 +44,39 @@ func describeHotKeys(hot adminapi.HotKeys) string {
 
 func TestHotKeys(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		b := newKeysBench(t)
+		b := exectest.NewKeysBench(t)
 		restarted := []string{"EVAL", "redis.call('INCR', KEYS[1]) redis.call('SELECT', 2) redis.call('GET', 'other')", "2", "n", "unused"}
 		asOwn, asOther := "AUTH "+commandtest.AWriteSecret, "AUTH "+commandtest.BWriteSecret
 		for _, c := range []struct {
 			pipeline [][]string
 			want     string
 		}{
-			{words("SET a 1", "GET a", "MGET a b", "SELECT 3", "GET a"), "0:a=2/1 0:b=1/0 3:a=1/0"},
-			{words("WATCH w", "MULTI", "GET a", "SELECT 1", "DEL a", "SELECT 2", "EXEC"), "0:a=1/0 1:a=0/1"},
-			{words("MULTI", "GET a", "DISCARD", "GET a b", "SPUBLISH channel m", "KEYS *"), ""},
-			{words("WATCH a", "SET a 2", "MULTI", "GET b", "EXEC"), "0:a=0/1"},
-			{words("COPY a b DB 4", "MOVE c 5"), "0:a=1/0 0:c=0/1 4:b=0/1 5:c=0/1"},
-			{words("SELECT 1", "COPY a b", "RENAME c d"), "1:a=1/0 1:b=0/1 1:c=0/1 1:d=0/1"},
-			{words("ZUNIONSTORE d 2 x y", "SORT l STORE m", "PFCOUNT p"), "0:d=0/1 0:l=1/0 0:m=0/1 0:p=1/0 0:x=1/0 0:y=1/0"},
-			{words("GET a", asOther, "GET foreign", asOwn, "GET b", "RESET"), "0:a=1/0 0:b=1/0"},
-			{words(asOther, "MULTI", "GET foreign", asOwn, "EXEC"), ""},
-			{words("BLPOP q 0.01", "XREAD STREAMS s 0"), "0:q=0/1 0:s=1/0"},
+			{exectest.Words("SET a 1", "GET a", "MGET a b", "SELECT 3", "GET a"), "0:a=2/1 0:b=1/0 3:a=1/0"},
+			{exectest.Words("WATCH w", "MULTI", "GET a", "SELECT 1", "DEL a", "SELECT 2", "EXEC"), "0:a=1/0 1:a=0/1"},
+			{exectest.Words("MULTI", "GET a", "DISCARD", "GET a b", "SPUBLISH channel m", "KEYS *"), ""},
+			{exectest.Words("WATCH a", "SET a 2", "MULTI", "GET b", "EXEC"), "0:a=0/1"},
+			{exectest.Words("COPY a b DB 4", "MOVE c 5"), "0:a=1/0 0:c=0/1 4:b=0/1 5:c=0/1"},
+			{exectest.Words("SELECT 1", "COPY a b", "RENAME c d"), "1:a=1/0 1:b=0/1 1:c=0/1 1:d=0/1"},
+			{exectest.Words("ZUNIONSTORE d 2 x y", "SORT l STORE m", "PFCOUNT p"), "0:d=0/1 0:l=1/0 0:m=0/1 0:p=1/0 0:x=1/0 0:y=1/0"},
+			{exectest.Words("GET a", asOther, "GET foreign", asOwn, "GET b", "RESET"), "0:a=1/0 0:b=1/0"},
+			{exectest.Words(asOther, "MULTI", "GET foreign", asOwn, "EXEC"), ""},
+			{exectest.Words("BLPOP q 0.01", "XREAD STREAMS s 0"), "0:q=0/1 0:s=1/0"},
 			{[][]string{{"SET", "a", "1"}, restarted}, "0:a=0/1 0:n=0/1 2:other=1/0"},
 			{[][]string{{"GET", "\xff\x00<b>"}, {"GET", ""}}, `0:=1/0 0:\xff\x00<b>=1/0`},
 		} {
-			if hot, _ := b.hotKeys(c.pipeline...); describeHotKeys(hot) != c.want {
+			if hot, _ := hotKeys(b, c.pipeline...); describeHotKeys(hot) != c.want {
 				t.Errorf("%q: got %s, want %s", c.pipeline, describeHotKeys(hot), c.want)
 			}
 		}
 
-		b.useRules("+@all -select ~app:* ~*x %W~log:*")
+		b.UseRules("+@all -select ~app:* ~*x %W~log:*")
 		long := strings.Repeat("x", 2000)
-		hot, _ := b.hotKeys(words("MGET app:1 log:1 secret app:"+long+" "+long+"secret", "SELECT 1", "GET app:2")...)
+		hot, _ := hotKeys(b, exectest.Words("MGET app:1 log:1 secret app:"+long+" "+long+"secret", "SELECT 1", "GET app:2")...)
 		if got := describeHotKeys(hot); got != "0:app:1=1/0 0:app:xxxxxxxxxxxxxxxx=1/0" || !hot.Restricted || hot.Total != 0 {
 			t.Errorf("with rules: %s of %d", got, hot.Total)
 		}
-		b.useRules("+get ~*")
-		if got := b.serve(atollpb.AccessOp_ACCESS_OP_HOT_KEYS, &atollpb.AccessRequest{}); got.ProblemCode != adminapi.CodeForbidden {
+		b.UseRules("+get ~*")
+		if got := b.Serve(atollpb.AccessOp_ACCESS_OP_HOT_KEYS, &atollpb.AccessRequest{}); got.ProblemCode != adminapi.CodeForbidden {
 			t.Errorf("without SCAN: %v", got)
 		}
 	})
@@ -83,20 +84,20 @@ func TestHotKeys(t *testing.T) {
 
 // Every command on data counts the keys that COMMAND GETKEYS names: by itself, in a transaction and in a script.
 func TestHotKeysOfEveryCommand(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) { newKeysBench(t).checkHotKeysOf(command.All()) })
+	bubbletest.Run(t, func(t *testing.T) { checkHotKeysOf(exectest.NewKeysBench(t), command.All()) })
 }
 
-func (b *keysBench) checkHotKeysOf(specs []family.Spec, prefix ...string) {
+func checkHotKeysOf(b *exectest.KeysBench, specs []family.Spec, prefix ...string) {
 	for _, spec := range specs {
 		args := append(slices.Clone(prefix), spec.Name)
-		b.checkHotKeysOf(spec.Subs, args...)
+		checkHotKeysOf(b, spec.Subs, args...)
 		if !spec.Keys.MayHaveKeys() || spec.Keys.NotKey || spec.Flags&(family.FlagScript|family.FlagWatch) != 0 {
 			continue
 		}
 		for len(args) < max(spec.Arity, 1-spec.Arity) {
 			args = append(args, "1")
 		}
-		keys := b.bench.Do(b, b.bench.Session(b, commandtest.AWriteSecret), append([]string{"COMMAND", "GETKEYS"}, args...)...)
+		keys := b.Bench.Do(b, b.Bench.Session(b, commandtest.AWriteSecret), append([]string{"COMMAND", "GETKEYS"}, args...)...)
 		want := uint64(strings.Count(keys, "$"))
 		if spec.Name == "move" { // It uses its key in two databases.
 			want++
@@ -106,7 +107,7 @@ func (b *keysBench) checkHotKeysOf(specs []family.Spec, prefix ...string) {
 			forms = append(forms, [][]string{append([]string{"EVAL", "return redis.pcall(unpack(ARGV))", "0"}, args...)})
 		}
 		for _, form := range forms {
-			if hot, replies := b.hotKeys(form...); hot.Total != want {
+			if hot, replies := hotKeys(b, form...); hot.Total != want {
 				b.Errorf("%q: counted %q, want %d uses; the replies are %q", form, describeHotKeys(hot), want, replies)
 			}
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -201,7 +202,7 @@ func TestTenantsDoNotSeeAPICallers(t *testing.T) {
 	b.Do(t, monitor, "MONITOR")
 	b.Do(t, b.Session(t, commandtest.AdminSecret), "CONFIG", "SET", "slowlog-log-slower-than", "0")
 	runForAPI(t.Context(), b, commandtest.AID, true, "SET k v", func() {})
-	for _, got := range []string{pushed(monitor), b.Do(t, b.Session(t, commandtest.AWriteSecret), "SLOWLOG", "GET")} {
+	for _, got := range []string{exectest.Pushed(monitor), b.Do(t, b.Session(t, commandtest.AWriteSecret), "SLOWLOG", "GET")} {
 		if strings.Contains(got, "192.0.2.9") || !strings.Contains(got, "api:0") {
 			t.Error(got)
 		}

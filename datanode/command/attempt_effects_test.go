@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -23,7 +24,7 @@ import (
 // observer collects everything that requests in namespace A show, apart from their replies.
 type observer struct {
 	bench    *commandtest.Bench
-	listener *loopClient
+	listener *exectest.LoopClient
 	log      strings.Builder
 	seen     map[string][]string // By where it was seen.
 }
@@ -36,12 +37,12 @@ func newObserver(t *testing.T, listen string) *observer {
 	b.Env.Clock = func() time.Time { // No line of redis.log exceeds its rate.
 		return began.Add(time.Duration(readings.Add(1)) * 100 * time.Millisecond)
 	}
-	settle(t, b, func(ns *atollpb.Namespace) { ns.NotifyEvents = "AKEm" })
-	expect(t, b, everythingIsSlow(t, b), "CONFIG SET slowlog-max-len 1000", "+OK")
+	exectest.ChangeNamespace(t, b, func(ns *atollpb.Namespace) { ns.NotifyEvents = "AKEm" })
+	exectest.Expect(t, b, everythingIsSlow(t, b), "CONFIG SET slowlog-max-len 1000", "+OK")
 	o := &observer{bench: b, seen: map[string][]string{}}
 	b.Executor.SetLog(slog.New(slog.NewTextHandler(&o.log, nil)))
 	o.listener = newLoopClient(t, b, commandtest.AWriteSecret, strings.Split(listen, ";")...)
-	o.listener.finishAlone(t, b)
+	o.listener.FinishAlone(t, b)
 	return o
 }
 
@@ -61,14 +62,14 @@ func (o *observer) collect(t *testing.T) {
 		o.seen[where] = append(o.seen[where], found...)
 	}
 	o.listener.DrainPushesToReply()
-	add("pushes", observedPushes, o.listener.take())
+	add("pushes", observedPushes, o.listener.Take())
 	add("redis.log", observedLog, o.log.String())
 	o.log.Reset()
 	b, s := o.bench, o.bench.Session(t, commandtest.AWriteSecret)
 	add("SLOWLOG", observedStrings, b.Do(t, s, "SLOWLOG", "GET", "-1"))
 	add("ACL LOG", observedDenials, b.Do(t, s, "ACL", "LOG"))
 	add("INFO", observedCounts, b.Do(t, s, "INFO", "everything"))
-	expect(t, b, s, "ACL LOG RESET", "+OK", "SLOWLOG RESET", "+OK")
+	exectest.Expect(t, b, s, "ACL LOG RESET", "+OK", "SLOWLOG RESET", "+OK")
 }
 
 func (o *observer) expectSameAs(t *testing.T, reference *observer) {
@@ -99,8 +100,8 @@ func TestInterruptionsLeaveNoTrace(t *testing.T) {
 	observe := func(t *testing.T, listen string, onLoop bool) *observer {
 		o := newObserver(t, listen)
 		b := o.bench
-		drawSmallBudgets(t, b)
-		clients := make([]*loopClient, 6)
+		exectest.DrawSmallBudgets(t, b)
+		clients := make([]*exectest.LoopClient, 6)
 		for i := range clients {
 			clients[i] = newLoopClient(t, b, commandtest.AWriteSecret)
 		}
@@ -110,14 +111,14 @@ func TestInterruptionsLeaveNoTrace(t *testing.T) {
 			for i, c := range clients {
 				for range 1 + rng.IntN(4) {
 					r := strings.NewReplacer("#", strconv.Itoa(i), "~", strconv.Itoa(rng.IntN(5)))
-					c.pending = append(c.pending, pipelineOf(r.Replace(forms[rng.IntN(len(forms))]))...)
+					c.Pending = append(c.Pending, pipelineOf(r.Replace(forms[rng.IntN(len(forms))]))...)
 				}
 			}
 			if onLoop {
-				iterateWhileAdded(t, batcher, clients...)
+				exectest.IterateWhileAdded(t, batcher, clients...)
 			}
 			for _, c := range clients {
-				o.seen["replies"] = append(o.seen["replies"], c.finishAlone(t, b))
+				o.seen["replies"] = append(o.seen["replies"], c.FinishAlone(t, b))
 			}
 			o.collect(t)
 		}
@@ -143,18 +144,18 @@ func TestRestartsLeaveNoTrace(t *testing.T) {
 				t.Run(name, func(t *testing.T) {
 					o := newObserver(t, "MONITOR")
 					b := o.bench
-					setRules(t, b, "-echo")
-					c := newLoopClient(t, b, appSecret)
+					exectest.SetRules(t, b, "-echo")
+					c := newLoopClient(t, b, exectest.AppSecret)
 					observe := func(onLoop bool) *observer {
-						expect(t, b, c.Session, "CONFIG RESETSTAT", "+OK")
+						exectest.Expect(t, b, c.Session, "CONFIG RESETSTAT", "+OK")
 						o.collect(t)
 						o.seen = map[string][]string{}
-						c.take()
-						c.pending = pipelineOf(strings.Split(fmt.Sprintf(form, "EVAL "+body+"\t"+cause+" 1 k"), ";")...)
+						c.Take()
+						c.Pending = pipelineOf(strings.Split(fmt.Sprintf(form, "EVAL "+body+"\t"+cause+" 1 k"), ";")...)
 						if onLoop {
-							iterateWhileAdded(t, b.Executor.NewBatcher(), c)
+							exectest.IterateWhileAdded(t, b.Executor.NewBatcher(), c)
 						}
-						o.seen["replies"] = []string{c.finishAlone(t, b)}
+						o.seen["replies"] = []string{c.FinishAlone(t, b)}
 						o.collect(t)
 						return &observer{seen: maps.Clone(o.seen)}
 					}
@@ -171,20 +172,20 @@ func TestMonitorShowsStoredPicks(t *testing.T) {
 	b := newPackingBench(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	b.Do(t, s, "EVAL", "for i=1,2000 do redis.call('SADD','set','m'..i) end", "1", "set")
-	monitor, _ := monitorOf(t, b)
-	drawSmallBudgets(t, b)
+	monitor, _ := exectest.MonitorOf(t, b)
+	exectest.DrawSmallBudgets(t, b)
 	batcher := b.Executor.NewBatcher()
 	one, other := newLoopClient(t, b, commandtest.AWriteSecret), newLoopClient(t, b, commandtest.AWriteSecret)
 	for range 100 {
 		b.Do(t, s, "SCRIPT", "FLUSH")
-		one.pending = pipelineOf(move, move, "SCARD set")
-		other.pending = pipelineOf(move, "SCARD set")
-		iterateWhileAdded(t, batcher, one, other)
-		other.finishAlone(t, b)
-		one.finishAlone(t, b)
+		one.Pending = pipelineOf(move, move, "SCARD set")
+		other.Pending = pipelineOf(move, "SCARD set")
+		exectest.IterateWhileAdded(t, batcher, one, other)
+		other.FinishAlone(t, b)
+		one.FinishAlone(t, b)
 	}
 	members := regexp.MustCompile(`m\d+`)
-	shown := members.FindAllString(pushed(monitor), -1)
+	shown := members.FindAllString(exectest.Pushed(monitor), -1)
 	stored := members.FindAllString(b.Do(t, s, "LRANGE", "taken", "0", "-1"), -1)
 	if !slices.Equal(shown, stored) || len(stored) != 300 {
 		t.Errorf("MONITOR shows %d members, which differ from the %d stored ones", len(shown), len(stored))
@@ -196,12 +197,12 @@ func TestMonitorOfInterruptedShards(t *testing.T) {
 	b := commandtest.New(t)
 	b.InstallShards(t, nil, 1, 1, 1, 1)
 	c := newLoopClient(t, b, commandtest.AWriteSecret)
-	_, shown := monitorOf(t, b)
-	drawSmallBudgets(t, b)
+	_, shown := exectest.MonitorOf(t, b)
+	exectest.DrawSmallBudgets(t, b)
 	for range 100 {
-		c.pending = pipelineOf("INCR a", "GET b", "SET c 1", "DECR a", "STRLEN d", "DEL c")
-		iterateWhileAdded(t, b.Executor.NewBatcher(), c)
-		c.finishAlone(t, b)
+		c.Pending = pipelineOf("INCR a", "GET b", "SET c 1", "DECR a", "STRLEN d", "DEL c")
+		exectest.IterateWhileAdded(t, b.Executor.NewBatcher(), c)
+		c.FinishAlone(t, b)
 		if got := strings.ReplaceAll(strings.Join(shown(), ""), "0 client", ""); got != " INCR GET SET DECR STRLEN DEL" {
 			t.Fatalf("MONITOR shows %q", got)
 		}
@@ -214,10 +215,10 @@ func TestBlockedCommandOfDiscardedBatch(t *testing.T) {
 	s := b.Session(t, commandtest.AWriteSecret)
 	blocked := newLoopClient(t, b, commandtest.AWriteSecret, "BLPOP l 0")
 	long := newLoopClient(t, b, commandtest.AWriteSecret, "EVAL for\ti=1,1e6\tdo\tend 0")
-	_, shown := monitorOf(t, b)
-	iterate(t, b.Executor.NewBatcher(), blocked, long)
-	expect(t, b, s, "RPUSH l a", ":1")
-	blocked.finishAlone(t, b)
+	_, shown := exectest.MonitorOf(t, b)
+	exectest.Iterate(t, b.Executor.NewBatcher(), blocked, long)
+	exectest.Expect(t, b, s, "RPUSH l a", ":1")
+	blocked.FinishAlone(t, b)
 	if got := strings.Join(shown(), ","); got != "0 client BLPOP,0 client RPUSH" {
 		t.Errorf("MONITOR shows %q", got)
 	}
@@ -229,15 +230,15 @@ func TestBlockedCommandOfDiscardedBatch(t *testing.T) {
 // TestDiscardedAttemptIsNoAccess: a request doesn't find the accesses of its own discarded attempt.
 func TestDiscardedAttemptIsNoAccess(t *testing.T) {
 	replies := func(onLoop bool) string {
-		b, s := newCache(t, "allkeys-lfu", 100, 0)
-		expect(t, b, s, "SET k v", "+OK")
+		b, s := exectest.NewCache(t, "allkeys-lfu", 100, 0)
+		exectest.Expect(t, b, s, "SET k v", "+OK")
 		c := newLoopClient(t, b, commandtest.AWriteSecret, "OBJECT FREQ k", "GET k", "EVAL for\ti=1,1e6\tdo\tend 0", "OBJECT FREQ k")
 		if onLoop {
-			iterateWhileAdded(t, b.Executor.NewBatcher(), c)
+			exectest.IterateWhileAdded(t, b.Executor.NewBatcher(), c)
 		} else {
-			c.pending[2] = pipelineOf("EVAL return 0")[0]
+			c.Pending[2] = pipelineOf("EVAL return 0")[0]
 		}
-		return c.finishAlone(t, b)
+		return c.FinishAlone(t, b)
 	}
 	if got, want := replies(true), replies(false); got != want {
 		t.Errorf("with an interruption %q, without %q", got, want)
@@ -250,7 +251,7 @@ func TestRestartedScriptIsChargedOnce(t *testing.T) {
 		b := commandtest.New(t)
 		now := time.Now()
 		b.Env.Clock = func() time.Time { return now }
-		bound(t, b, &atollpb.Limits{CommandsPerSecond: hard(20)})
+		exectest.SetLimits(t, b, &atollpb.Limits{CommandsPerSecond: exectest.HardLimit(20)})
 		s := b.Session(t, commandtest.AWriteSecret)
 		for i := range 20 {
 			n += strings.Count(b.Do(t, s, "EVAL", fmt.Sprint("return redis.call('SET','k',", i, ")"), keys, "k"), "+OK")

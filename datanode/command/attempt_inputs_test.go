@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
@@ -24,7 +25,7 @@ func newCoinBench(t *testing.T) *commandtest.Bench {
 	clock := newCoinClock()
 	b := commandtest.NewClocked(t, clock)
 	b.Env.Clock = clock
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "SADD set 0 1", ":2", "HSET hash 0 v 1 v", ":2", "ZADD zset 0 0 1 1", ":2",
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "SADD set 0 1", ":2", "HSET hash 0 v 1 v", ":2", "ZADD zset 0 0 1 1", ":2",
 		"SET ttl v EX 99999", "+OK", "HEXPIRE hash 99999 FIELDS 1 0", "*1", "SELECT 1", "+OK", "MSET 0 v 1 v", "+OK")
 	return b
 }
@@ -35,7 +36,7 @@ func newCoinBench(t *testing.T) *commandtest.Bench {
 func expectFairCoin(t *testing.T, b *commandtest.Bench, request string, width int, onLoop bool) {
 	t.Helper()
 	const requests = 600
-	var clients []*loopClient
+	var clients []*exectest.LoopClient
 	for range width {
 		clients = append(clients, newLoopClient(t, b, commandtest.AWriteSecret))
 	}
@@ -43,15 +44,15 @@ func expectFairCoin(t *testing.T, b *commandtest.Bench, request string, width in
 	for sent := 0; sent < requests; {
 		for _, c := range clients {
 			for range width {
-				c.pending = append(c.pending, pipelineOf(strings.Split(strings.ReplaceAll(request, "@", fmt.Sprint(sent)), ";")...)...)
+				c.Pending = append(c.Pending, pipelineOf(strings.Split(strings.ReplaceAll(request, "@", fmt.Sprint(sent)), ";")...)...)
 				sent++
 			}
 		}
 		if onLoop {
-			iterateWhileAdded(t, batcher, clients...)
+			exectest.IterateWhileAdded(t, batcher, clients...)
 		}
 		for _, c := range clients {
-			replies := c.finishAlone(t, b)
+			replies := c.FinishAlone(t, b)
 			if strings.Contains("\n"+replies, "\n-") {
 				t.Fatalf("got %.200q", replies)
 			}
@@ -110,7 +111,7 @@ func TestDiscardedAttemptsKeepFrequencies(t *testing.T) {
 			}
 			t.Run(input.name+"/"+cause.name, func(t *testing.T) {
 				b := newCoinBench(t)
-				b.Executor.SetRequestBudget(func() time.Duration { return 15*time.Microsecond + rand.N(15*time.Microsecond) })
+				exectest.SetRequestBudget(b, func() time.Duration { return 15*time.Microsecond + rand.N(15*time.Microsecond) })
 				body := "local n " + input.toss + " if n%2==1 then " + cause.heads + " return 'heads' end"
 				library := "#!lua name=l\nredis.register_function('toss', function(KEYS, ARGV) " + body + " end)"
 				b.Do(t, b.Session(t, commandtest.AWriteSecret), "FUNCTION", "LOAD", library)
@@ -123,14 +124,14 @@ func TestDiscardedAttemptsKeepFrequencies(t *testing.T) {
 // TestPicksInTransactionsKeepFrequencies: the member that SPOP leaves decides the cost of the SORT after it.
 func TestPicksInTransactionsKeepFrequencies(t *testing.T) {
 	b := newPackingBench(t)
-	b.Executor.SetRequestBudget(func() time.Duration { return 20 * time.Microsecond })
+	exectest.SetRequestBudget(b, func() time.Duration { return 20 * time.Microsecond })
 	b.Do(t, b.Session(t, commandtest.AWriteSecret), "MSET", "v0", "tails", "v1", "heads"+strings.Repeat("v", 8<<10))
 	expectFairCoin(t, b, "MULTI;DEL s;SADD s 0 1;SPOP s;SORT s STORE l"+strings.Repeat(" GET v*", 12)+";LINDEX l 0;DEL l;EXEC", 1, true)
 }
 
 // TestEvictionKeepsFrequencies: only one outcome needs room in a full cache.
 func TestEvictionKeepsFrequencies(t *testing.T) {
-	b, _ := newCache(t, "allkeys-lru", 2, 0)
+	b, _ := exectest.NewCache(t, "allkeys-lru", 2, 0)
 	expectFairCoin(t, b, "EVAL if(math.random(2)==1)then\tredis.call('SET',KEYS[1],1)return'heads'end 1 k@", 1, true)
 }
 
@@ -139,7 +140,7 @@ func TestScriptClockNeverRunsBackwards(t *testing.T) {
 	const script = `local t=redis.call('TIME') local now=t[1]*1e6+t[2] assert(now>=tonumber(redis.call('GETSET','last',now) or 0))
 		if math.random(2)==1 then for i=1,3e4 do end return 'heads' end`
 	b := newCoinBench(t)
-	drawSmallBudgets(t, b)
+	exectest.DrawSmallBudgets(t, b)
 	expectFairCoin(t, b, "EVAL "+strings.ReplaceAll(script, " ", "\t")+" 1 last", 2, true)
 }
 
@@ -156,9 +157,9 @@ func TestScriptsThatStayOnTheLoop(t *testing.T) {
 		stayed := false
 		for _, steps := range []string{"1", "1e6", "1"} {
 			c := newLoopClient(t, b, commandtest.AWriteSecret, "EVAL "+script+" 1 s "+steps)
-			iterateWhileAdded(t, b.Executor.NewBatcher(), c)
-			stayed = len(c.pending) == 0
-			c.finishAlone(t, b)
+			exectest.IterateWhileAdded(t, b.Executor.NewBatcher(), c)
+			stayed = len(c.Pending) == 0
+			c.FinishAlone(t, b)
 		}
 		if stayed != stays {
 			t.Errorf("%q stayed on the loop: %v", script, stayed)
@@ -171,30 +172,30 @@ func TestServingBlockedClientsKeepsFrequencies(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	const calls = 600
 	b := newCoinBench(t)
-	b.Executor.SetRequestBudget(func() time.Duration { return 20 * time.Microsecond })
+	exectest.SetRequestBudget(b, func() time.Duration { return 20 * time.Microsecond })
 	batcher := b.Executor.NewBatcher()
 	writer := newLoopClient(t, b, commandtest.AWriteSecret)
-	var waiters []*loopClient
+	var waiters []*exectest.LoopClient
 	for range 30 {
 		waiters = append(waiters, newLoopClient(t, b, commandtest.AWriteSecret))
 	}
 	heads, blocked := 0, false
 	for range calls {
 		for i := 0; !blocked && i < len(waiters); i++ {
-			waiters[i].pending = pipelineOf("XREAD BLOCK 0 STREAMS s $")
+			waiters[i].Pending = pipelineOf("XREAD BLOCK 0 STREAMS s $")
 			blockInLoop(t, batcher, waiters[i])
 		}
-		writer.pending = pipelineOf("EVAL if(redis.call('TIME')[2]%2==1)then\tredis.call('XADD','s','*','f','v')return'heads'end 1 s")
-		iterateWhileAdded(t, batcher, writer)
-		blocked = !strings.Contains(writer.finishAlone(t, b), "heads")
+		writer.Pending = pipelineOf("EVAL if(redis.call('TIME')[2]%2==1)then\tredis.call('XADD','s','*','f','v')return'heads'end 1 s")
+		exectest.IterateWhileAdded(t, batcher, writer)
+		blocked = !strings.Contains(writer.FinishAlone(t, b), "heads")
 		if blocked {
 			continue
 		}
 		heads++
 		for _, w := range waiters {
-			<-w.woken
-			iterate(t, batcher, w)
-			w.finishAlone(t, b)
+			<-w.Woken
+			exectest.Iterate(t, batcher, w)
+			w.FinishAlone(t, b)
 		}
 	}
 	expectHalf(t, heads, calls)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
@@ -16,10 +17,10 @@ func TestEvictionKeepsClockFrequencies(t *testing.T) {
 	for name, request := range map[string]string{"script": toss, "transaction": "MULTI;" + toss + ";EXEC"} {
 		for _, onLoop := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, "/", onLoop), func(t *testing.T) {
-				b, s := newCache(t, "allkeys-lru", 20, 0)
+				b, s := exectest.NewCache(t, "allkeys-lru", 20, 0)
 				b.Env.Clock = newCoinClock()
 				expectFairCoin(t, b, request+";SET c@ 1;SET d@ 1", 1, onLoop)
-				expect(t, b, s, "DBSIZE", ":20")
+				exectest.Expect(t, b, s, "DBSIZE", ":20")
 			})
 		}
 	}
@@ -29,18 +30,18 @@ const stampKeys = "local\tt=redis.call('TIME')for\t_,k\tin\tipairs(KEYS)do\tredi
 
 // TestRateLimiterStaysOnTheLoopOfACache: a script that has found the cache full shares batches again as soon as there is room.
 func TestRateLimiterStaysOnTheLoopOfACache(t *testing.T) {
-	b, s := newCache(t, "allkeys-lru", 20, 0)
+	b, s := exectest.NewCache(t, "allkeys-lru", 20, 0)
 	c := newLoopClient(t, b, commandtest.AWriteSecret)
 	staysOnLoop := func(key int) bool {
-		c.pending = pipelineOf(fmt.Sprint("EVAL ", stampKeys, " 1 ", key))
-		iterateWhileAdded(t, b.Executor.NewBatcher(), c)
-		defer c.finishAlone(t, b)
-		return len(c.pending) == 0
+		c.Pending = pipelineOf(fmt.Sprint("EVAL ", stampKeys, " 1 ", key))
+		exectest.IterateWhileAdded(t, b.Executor.NewBatcher(), c)
+		defer c.FinishAlone(t, b)
+		return len(c.Pending) == 0
 	}
 	for key := range 30 {
 		staysOnLoop(key)
 	}
-	expect(t, b, s, "DEL 29", ":1")
+	exectest.Expect(t, b, s, "DEL 29", ":1")
 	if !staysOnLoop(29) {
 		t.Error("the script has left the loop")
 	}
@@ -53,14 +54,14 @@ func TestRoomAheadOfAScript(t *testing.T) {
 		{"allkeys-lru", "3 a b c", ":20"},
 		{"volatile-lru", "1 a", ":20"},
 	} {
-		b, s := newCache(t, tc.policy, 20, 0)
+		b, s := exectest.NewCache(t, tc.policy, 20, 0)
 		for key := range 20 {
-			expect(t, b, s, fmt.Sprint("SET ", key, " v"), "+OK")
+			exectest.Expect(t, b, s, fmt.Sprint("SET ", key, " v"), "+OK")
 		}
 		b.Do(t, s, strings.Split("EVAL "+stampKeys+" "+tc.earlierKeys, " ")...)
 		if got := b.Do(t, s, "EVAL", stampKeys, "0"); got != ":1\r\n" {
 			t.Errorf("%v: got %q", tc, got)
 		}
-		expect(t, b, s, "DBSIZE", tc.want)
+		exectest.Expect(t, b, s, "DBSIZE", tc.want)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -23,7 +24,7 @@ func TestP12NoReadWithoutThePrimaryRole(t *testing.T) {
 				s := h.old.Session(t, "")
 				s.AllowHandoff()
 				s.SetFollowsPrimary()
-				expect(t, h.old, s, "AUTH "+commandtest.AWriteSecret, "+OK", "SET k v", "+OK")
+				exectest.Expect(t, h.old, s, "AUTH "+commandtest.AWriteSecret, "+OK", "SET k v", "+OK")
 				return s
 			}
 			resumed, refused, routed := open(), open(), open()
@@ -35,7 +36,7 @@ func TestP12NoReadWithoutThePrimaryRole(t *testing.T) {
 				t.Error("a read has joined a shared batch")
 			}
 			batcher.End()
-			reply := h.say(resumed, words("GET k")...)
+			reply := h.say(resumed, exectest.Words("GET k")...)
 			if !resumed.Waiting() {
 				t.Error("the read doesn't wait")
 			}
@@ -51,7 +52,7 @@ func TestP12NoReadWithoutThePrimaryRole(t *testing.T) {
 			}
 
 			time.Sleep(time.Minute)
-			reply = h.say(routed, words("GET k")...)
+			reply = h.say(routed, exectest.Words("GET k")...)
 			h.hand()
 			if got, handoff := reply(), routed.TakeHandoff(); got != "" || handoff == nil || len(handoff.Commands) != 1 {
 				t.Errorf("with another primary: %q, %+v", got, handoff)
@@ -65,7 +66,7 @@ func balancedSession(t *testing.T, b *commandtest.Bench) *command.Session {
 	s := b.Session(t, "")
 	s.AllowHandoff()
 	s.SetFollowsPrimary()
-	expect(t, b, s, "AUTH "+commandtest.AWriteSecret, "+OK")
+	exectest.Expect(t, b, s, "AUTH "+commandtest.AWriteSecret, "+OK")
 	return s
 }
 
@@ -74,7 +75,7 @@ func TestWaitAfterFollowingThePrimary(t *testing.T) {
 	for survives, want := range map[uint64]string{0: "-MAYBE a failover", 1: ":0"} {
 		b := commandtest.New(t)
 		s := balancedSession(t, b)
-		expect(t, b, s, "SET order paid", "+OK")
+		exectest.Expect(t, b, s, "SET order paid", "+OK")
 		written := b.Node.Data.Applied()
 		lead := func(b *commandtest.Bench, primary string) {
 			f := commandtest.FullView(b.Node.Views.Revision() + 1)
@@ -95,7 +96,7 @@ func TestWaitAfterFollowingThePrimary(t *testing.T) {
 		if err := b.Executor.ResumeAfterHandoff(resumed, b.Node.Views.Current(), handoff.Session); err != nil {
 			t.Fatal(err)
 		}
-		expect(t, b, resumed, "WAIT 0 0", want)
+		exectest.Expect(t, b, resumed, "WAIT 0 0", want)
 	}
 }
 
@@ -105,9 +106,9 @@ func TestP12NoPublishWithoutTheLease(t *testing.T) {
 	s, l := balancedSession(t, b), b.Session(t, commandtest.AReadSecret)
 	b.Do(t, l, "SUBSCRIBE", "news")
 	b.Node.Data.SetCommitWaiter(unleased{})
-	expect(t, b, s, "PUBLISH news one", "-TRYAGAIN ", "MULTI", "+OK", "PUBLISH news two", queued,
+	exectest.Expect(t, b, s, "PUBLISH news one", "-TRYAGAIN ", "MULTI", "+OK", "PUBLISH news two", exectest.Queued,
 		"EXEC", "-EXECABORT Transaction discarded because of: TRYAGAIN ", "PING", "+PONG")
-	if got := pushed(l); got != "" {
+	if got := exectest.Pushed(l); got != "" {
 		t.Errorf("a subscriber received %q", got)
 	}
 }
@@ -117,14 +118,14 @@ func TestRefusedPublishInALoop(t *testing.T) {
 	b := commandtest.New(t)
 	s := balancedSession(t, b)
 	b.Node.Data.SetCommitWaiter(unleased{})
-	expect(t, b, s, "PUBLISH news one", "-TRYAGAIN ") // After this timeout, later commands don't wait.
+	exectest.Expect(t, b, s, "PUBLISH news one", "-TRYAGAIN ") // After this timeout, later commands don't wait.
 	cmds, batcher := pipelineOf("PUBLISH news one"), b.Executor.NewBatcher()
 	batcher.Begin()
 	n, _ := batcher.Publish(s, cmds, func() {})
 	batcher.End()
 	if n == 0 {
-		expect(t, b, s, "PUBLISH news one", "-TRYAGAIN ")
+		exectest.Expect(t, b, s, "PUBLISH news one", "-TRYAGAIN ")
 	}
 	b.Node.Data.SetCommitWaiter(complete{})
-	expect(t, b, s, "SET k v", "+OK")
+	exectest.Expect(t, b, s, "SET k v", "+OK")
 }

@@ -3,62 +3,21 @@ package command_test
 import (
 	"fmt"
 	"math"
-	"math/rand/v2"
+	"runtime"
 	"strconv"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"github.com/atolldb/atoll/rpc/seedtest"
-	"github.com/tidwall/redcon"
 )
-
-// drawSmallBudgets gives each request a random budget between 0.3 and 30 µs, so that commands are interrupted at every point.
-func drawSmallBudgets(t *testing.T, b *commandtest.Bench) {
-	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 2))
-	var mu sync.Mutex
-	b.Executor.SetRequestBudget(func() time.Duration {
-		mu.Lock()
-		defer mu.Unlock()
-		return time.Duration(300 * math.Pow(100, rng.Float64()))
-	})
-}
-
-// interruptAtRandom makes the server's commands begin on an event loop, with small budgets.
-func (m *memoryServer) interruptAtRandom(t *testing.T) *memoryServer {
-	drawSmallBudgets(t, m.bench)
-	batcher := m.bench.Executor.NewBatcher()
-	m.onLoop = func(commands [][]string) string {
-		c := &loopClient{Session: m.session}
-		for _, words := range commands {
-			cmd := redcon.Command{Raw: []byte(strings.Join(words, ""))}
-			for _, word := range words {
-				cmd.Args = append(cmd.Args, []byte(word))
-			}
-			c.pending = append(c.pending, cmd)
-		}
-		c.take()
-		iterateWhileAdded(t, batcher, c)
-		return c.finishAlone(t, m.bench)
-	}
-	return m
-}
-
-// iterateWhileAdded runs iterations until the clients' remaining commands, if any, need a goroutine.
-func iterateWhileAdded(t *testing.T, batcher *command.Batcher, clients ...*loopClient) {
-	t.Helper()
-	for iterate(t, batcher, clients...) > 0 {
-		continue
-	}
-}
 
 // newPackingBench returns a bench that packs small collections, as a server does.
 func newPackingBench(t *testing.T) *commandtest.Bench {
@@ -89,7 +48,7 @@ func TestCostDecidesWhereARequestRuns(t *testing.T) {
 	}
 	for elements, stays := range map[int]bool{10: true, 6000: false} {
 		b := newPackingBench(t)
-		b.Executor.SetRequestBudget(func() time.Duration { return 50 * time.Microsecond })
+		exectest.SetRequestBudget(b, func() time.Duration { return 50 * time.Microsecond })
 		s := b.Session(t, commandtest.AWriteSecret)
 		fill := [][]string{
 			{"SADD", "few", "a"}, {"SET", "text", strings.Repeat("t", elements/5)}, {"SETBIT", "bits", strconv.Itoa(elements * 8000), "1"},
@@ -117,11 +76,11 @@ func TestCostDecidesWhereARequestRuns(t *testing.T) {
 				b.Do(t, s, strings.Split(lines[0], " ")...)
 			}
 			c := newLoopClient(t, b, commandtest.AWriteSecret, lines...)
-			iterateWhileAdded(t, batcher, c)
-			if stayed := len(c.pending) == 0; stayed != stays {
+			exectest.IterateWhileAdded(t, batcher, c)
+			if stayed := len(c.Pending) == 0; stayed != stays {
 				t.Errorf("%q on %d elements: stayed on the loop: %v", request, elements, stayed)
 			}
-			if got := c.finishAlone(t, b); strings.HasPrefix(got, "-") || strings.Contains(got, "\r\n-") {
+			if got := c.FinishAlone(t, b); strings.HasPrefix(got, "-") || strings.Contains(got, "\r\n-") {
 				t.Errorf("%q on %d elements: got %.200q", request, elements, got)
 			}
 		}
@@ -146,24 +105,24 @@ func testOthersPayForOneInterruption(t *testing.T, sharded bool) {
 	if sharded {
 		b.InstallShards(t, nil, 1, 1, 1, 1)
 	}
-	var clients []*loopClient
+	var clients []*exectest.LoopClient
 	for i := range 8 {
 		clients = append(clients, newLoopClient(t, b, commandtest.AWriteSecret, fmt.Sprint("WORK short", i), "INCR n"),
 			newLoopClient(t, b, commandtest.AWriteSecret, "INCR n", fmt.Sprint("WORK long", i)))
 	}
-	iterate(t, b.Executor.NewBatcher(), clients...)
+	exectest.Iterate(t, b.Executor.NewBatcher(), clients...)
 	for i, c := range clients {
-		if len(c.pending) != i%2 {
-			t.Errorf("client %d has %d commands left", i, len(c.pending))
+		if len(c.Pending) != i%2 {
+			t.Errorf("client %d has %d commands left", i, len(c.Pending))
 		}
-		c.finishAlone(t, b)
+		c.FinishAlone(t, b)
 	}
 	for key, n := range calls {
 		if n > 2 {
 			t.Errorf("WORK %s ran %d times", key, n)
 		}
 	}
-	expect(t, b, clients[0].Session, "INCR n", ":17")
+	exectest.Expect(t, b, clients[0].Session, "INCR n", ":17")
 }
 
 // TestTimeSlice: requests that each fit their budget can't make an iteration long together.
@@ -177,8 +136,8 @@ func TestTimeSlice(t *testing.T) {
 	quiet := newLoopClient(t, b, commandtest.BWriteSecret, "INCR n")
 	batcher := b.Executor.NewBatcher()
 	for _, want := range []string{"+OK\r\n+OK\r\n|+OK\r\n+QUEUED\r\n|:1\r\n", "+OK\r\n|*1\r\n+OK\r\n|"} {
-		iterate(t, batcher, first, second, quiet)
-		if got := first.take() + "|" + second.take() + "|" + quiet.take(); got != want {
+		exectest.Iterate(t, batcher, first, second, quiet)
+		if got := first.Take() + "|" + second.Take() + "|" + quiet.Take(); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -191,14 +150,14 @@ func TestWatchSeesWritesOfItsOwnBatch(t *testing.T) {
 	} {
 		b := newPackingBench(t)
 		b.Env.Data.Limits = datatype.LimitsOf(1, 40)
-		expect(t, b, b.Session(t, commandtest.AWriteSecret), "HSET h a 1 b 1", ":2")
+		exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "HSET h a 1 b 1", ":2")
 		batcher := b.Executor.NewBatcher()
 		watcher := newLoopClient(t, b, commandtest.AWriteSecret, "WATCH h", "MULTI", "INCR n")
-		iterateWhileAdded(t, batcher, watcher)
-		watcher.take()
-		watcher.pending = pipelineOf("EXEC")
-		iterate(t, batcher, newLoopClient(t, b, commandtest.AWriteSecret, strings.Split(write, ";")...), watcher)
-		if got := watcher.take(); !strings.HasPrefix(got, want) {
+		exectest.IterateWhileAdded(t, batcher, watcher)
+		watcher.Take()
+		watcher.Pending = pipelineOf("EXEC")
+		exectest.Iterate(t, batcher, newLoopClient(t, b, commandtest.AWriteSecret, strings.Split(write, ";")...), watcher)
+		if got := watcher.Take(); !strings.HasPrefix(got, want) {
 			t.Errorf("after %q: got %q, want %s", write, got, want)
 		}
 	}
@@ -210,14 +169,14 @@ func TestInterruptedRequestIsChargedOnce(t *testing.T) {
 		b := commandtest.New(t)
 		now := time.Now()
 		b.Env.Clock = func() time.Time { return now }
-		b.Executor.SetRequestBudget(func() time.Duration { return budget })
-		bound(t, b, &atollpb.Limits{CommandsPerSecond: &atollpb.Limit{Hard: 10}})
+		exectest.SetRequestBudget(b, func() time.Duration { return budget })
+		exectest.SetLimits(t, b, &atollpb.Limits{CommandsPerSecond: &atollpb.Limit{Hard: 10}})
 		c := newLoopClient(t, b, commandtest.AWriteSecret)
 		var replies strings.Builder
 		for range 20 {
-			c.pending = pipelineOf("INCR n", "INCR n")
-			iterateWhileAdded(t, b.Executor.NewBatcher(), c)
-			replies.WriteString(c.finishAlone(t, b))
+			c.Pending = pipelineOf("INCR n", "INCR n")
+			exectest.IterateWhileAdded(t, b.Executor.NewBatcher(), c)
+			replies.WriteString(c.FinishAlone(t, b))
 		}
 		return replies.String()
 	}
@@ -231,23 +190,23 @@ func TestInterruptedWriterServesBlockedClients(t *testing.T) {
 	b := newPackingBench(t)
 	batcher := b.Executor.NewBatcher()
 	writer := newLoopClient(t, b, commandtest.AWriteSecret)
-	waiters := []*loopClient{newLoopClient(t, b, commandtest.AWriteSecret), newLoopClient(t, b, commandtest.AWriteSecret)}
+	waiters := []*exectest.LoopClient{newLoopClient(t, b, commandtest.AWriteSecret), newLoopClient(t, b, commandtest.AWriteSecret)}
 	for budget := 50 * time.Nanosecond; budget < 8*time.Microsecond; budget += 50 * time.Nanosecond {
-		b.Executor.SetRequestBudget(func() time.Duration { return time.Second })
+		exectest.SetRequestBudget(b, func() time.Duration { return time.Second })
 		for _, w := range waiters {
-			w.pending = pipelineOf("BLPOP l 0")
+			w.Pending = pipelineOf("BLPOP l 0")
 			blockInLoop(t, batcher, w)
 		}
-		b.Executor.SetRequestBudget(func() time.Duration { return budget })
-		writer.pending = pipelineOf("RPUSH l a b", "LPOP l")
-		iterateWhileAdded(t, batcher, writer)
-		if got := writer.finishAlone(t, b); got != ":2\r\n$-1\r\n" {
+		exectest.SetRequestBudget(b, func() time.Duration { return budget })
+		writer.Pending = pipelineOf("RPUSH l a b", "LPOP l")
+		exectest.IterateWhileAdded(t, batcher, writer)
+		if got := writer.FinishAlone(t, b); got != ":2\r\n$-1\r\n" {
 			t.Fatalf("with a budget of %v, the writer got %q", budget, got)
 		}
-		<-waiters[0].woken
-		<-waiters[1].woken
-		iterate(t, batcher, waiters...)
-		if got := waiters[0].take() + waiters[1].take(); got != keyed("l", "a")+keyed("l", "b") {
+		<-waiters[0].Woken
+		<-waiters[1].Woken
+		exectest.Iterate(t, batcher, waiters...)
+		if got := waiters[0].Take() + waiters[1].Take(); got != keyed("l", "a")+keyed("l", "b") {
 			t.Fatalf("with a budget of %v, the blocked clients got %q", budget, got)
 		}
 	}
@@ -257,16 +216,16 @@ func TestInterruptedWriterServesBlockedClients(t *testing.T) {
 func TestInterruptedScanKeepsItsCursor(t *testing.T) {
 	b := newPackingBench(t)
 	other := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, other, "MSET a 1 b 1 c 1 d 1", "+OK")
+	exectest.Expect(t, b, other, "MSET a 1 b 1 c 1 d 1", "+OK")
 	newCursor := func() string { return strings.Fields(b.Do(t, other, "SCAN", "0", "COUNT", "1"))[2] }
-	b.Executor.SetRequestBudget(func() time.Duration { return time.Microsecond })
+	exectest.SetRequestBudget(b, func() time.Duration { return time.Microsecond })
 	c := newLoopClient(t, b, commandtest.AWriteSecret, "SCAN "+newCursor())
-	iterateWhileAdded(t, b.Executor.NewBatcher(), c)
-	interrupted := len(c.pending) == 1
+	exectest.IterateWhileAdded(t, b.Executor.NewBatcher(), c)
+	interrupted := len(c.Pending) == 1
 	for range 300 {
 		b.Do(t, other, "SCAN", newCursor())
 	}
-	if got := c.finishAlone(t, b); !interrupted || !strings.HasPrefix(got, "*2") {
+	if got := c.FinishAlone(t, b); !interrupted || !strings.HasPrefix(got, "*2") {
 		t.Errorf("interrupted: %v, got %q", interrupted, got)
 	}
 }
@@ -277,7 +236,7 @@ func TestMonitorShowsRetriedExecOnce(t *testing.T) {
 	b := commandtest.New(t)
 	b.Do(t, b.Session(t, commandtest.AdminSecret), "CONFIG", "SET", "busy-reply-threshold", "60000")
 	monitor := newLoopClient(t, b, commandtest.AWriteSecret, "MONITOR")
-	monitor.finishAlone(t, b)
+	monitor.FinishAlone(t, b)
 	scripter := b.Session(t, commandtest.AWriteSecret)
 	done := make(chan string, 1)
 	go func() { done <- b.Do(t, scripter, "EVAL", "for i = 1, 2e7 do end", "1", "n") }()
@@ -285,10 +244,68 @@ func TestMonitorShowsRetriedExecOnce(t *testing.T) {
 	for len(done) == 0 {
 		b.Pipeline(t, client, []string{"MULTI"}, []string{"INCR", "n"}, []string{"EXEC"})
 		monitor.DrainPushesToReply()
-		if shown := monitor.take(); strings.Count(shown, "EXEC") != 1 {
+		if shown := monitor.Take(); strings.Count(shown, "EXEC") != 1 {
 			t.Errorf("MONITOR showed %q, want one EXEC", shown)
 			break
 		}
 	}
 	<-done
+}
+
+// largeValues are commands that add the element text to the key k. i is the element's number.
+var largeValues = map[string]func(i int, text string) []string{
+	"string": func(_ int, text string) []string { return exectest.Line("APPEND k", text) },
+	"list":   func(_ int, text string) []string { return exectest.Line("RPUSH k", text) },
+	"set":    func(_ int, text string) []string { return exectest.Line("SADD k", text) },
+	"zset":   func(i int, text string) []string { return exectest.Line("ZADD k", fmt.Sprint(i), text) },
+	"hash":   func(i int, text string) []string { return exectest.Line("HSET k", fmt.Sprint(i), text) },
+	"stream": func(i int, text string) []string { return exectest.Line("XADD k", fmt.Sprint(i+1, "-0"), "f", text) },
+}
+
+// A large value is serialized and restored in steps, with yields between them, and its payload isn't copied as it grows.
+func TestLargeDumpsTakeSteps(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	for name, add := range largeValues {
+		t.Run(name, func(t *testing.T) {
+			b := commandtest.NewFrozen(t)
+			s := b.Session(t, commandtest.AWriteSecret)
+			var lines [][]string
+			for i := range 3000 {
+				var text strings.Builder
+				for j := range 128 {
+					fmt.Fprintf(&text, "%08x", uint32(i*128+j)*2654435761)
+				}
+				lines = append(lines, add(i, text.String()))
+			}
+			b.Pipeline(t, s, lines...)
+			var yields atomic.Int64
+			b.Executor.SetYield(func() { yields.Add(1) })
+			do := func(yieldsMin int64, args ...string) string {
+				yields.Store(0)
+				reply := b.Do(t, s, args...)
+				if yields.Load() < yieldsMin || reply[0] == '-' {
+					t.Fatalf("%s has yielded %d times, with the reply %.40q", args[0], yields.Load(), reply)
+				}
+				return reply
+			}
+			reply := do(20, "DUMP", "k")
+			_, payload, _ := strings.Cut(strings.TrimSuffix(reply, "\r\n"), "\r\n")
+			do(3, "RESTORE", "restored", "0", payload)
+			do(1, "COPY", "k", "copied")
+			if do(20, "DUMP", "restored") != reply {
+				t.Error("the restored value has another payload")
+			}
+			least := uint64(math.MaxUint64) // The store allocates in the background too.
+			for range 3 {
+				var before, after runtime.MemStats
+				runtime.ReadMemStats(&before)
+				do(20, "DUMP", "k")
+				runtime.ReadMemStats(&after)
+				least = min(least, after.TotalAlloc-before.TotalAlloc)
+			}
+			if copies := least / uint64(len(payload)); copies > 6 {
+				t.Errorf("DUMP allocates %d times its payload", copies)
+			}
+		})
+	}
 }

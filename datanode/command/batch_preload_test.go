@@ -8,35 +8,19 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/datanode/command/compare"
-	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"pgregory.net/rapid"
 )
-
-// openCold returns a node whose namespace a has the given number of keys on disk, each in a block of its own.
-func openCold(t *testing.T, keys int) (*commandtest.Bench, *storetest.SlowDisk) {
-	data, disk := storetest.OpenCold(t, func(s *store.Store) {
-		b := commandtest.NewOver(t, s)
-		session := b.Session(t, commandtest.AWriteSecret)
-		for i := range keys {
-			b.Pipeline(t, session, []string{"SET", fmt.Sprint("k", i), strings.Repeat("v", 7000)})
-		}
-	})
-	return commandtest.NewOver(t, data), disk
-}
 
 // An overwrite reads its key once, although both the preload and the transaction need it, and the counters stay exact.
 func TestOverwriteReadsOnce(t *testing.T) {
 	const keys = 50
-	b, disk := openCold(t, keys+1)
+	b, disk := exectest.OpenCold(t, keys+1)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, fmt.Sprint("STRLEN k", keys), ":7000") // This opens the sstable.
+	exectest.Expect(t, b, s, fmt.Sprint("STRLEN k", keys), ":7000") // This opens the sstable.
 	before := disk.Reads.Load()
 	for i := range keys {
-		expect(t, b, s, fmt.Sprint("SET k", i, " new"), "+OK")
+		exectest.Expect(t, b, s, fmt.Sprint("SET k", i, " new"), "+OK")
 	}
 	if reads := disk.Reads.Load() - before; reads > keys {
 		t.Errorf("%d disk reads for %d overwrites", reads, keys)
@@ -49,7 +33,7 @@ func TestOverwriteReadsOnce(t *testing.T) {
 // Commands that a rate limit refuses must not keep the disk busy.
 func TestRefusedCommandsAreNotPreloaded(t *testing.T) {
 	const keys, limit = 200, 10
-	b, disk := openCold(t, keys)
+	b, disk := exectest.OpenCold(t, keys)
 	now, view := time.Now(), commandtest.FullView(101)
 	b.Env.Clock = func() time.Time { return now }
 	view.Namespaces[1].Limits = &atollpb.Limits{CommandsPerSecond: &atollpb.Limit{Hard: limit}}
@@ -65,37 +49,11 @@ func TestRefusedCommandsAreNotPreloaded(t *testing.T) {
 	}
 }
 
-// TestOracleOnDisk is like TestOracle, with a store that preloads, has next to no row cache, and flushes after random pipelines.
-func TestOracleOnDisk(t *testing.T) {
-	dial := compare.Redis(t, oneNode...)
-	setChecks(t, 2, 8)
-	b, disk := openCold(t, 1)
-	b.Env.Data.Limits = datatype.LimitsOf(4, 90)
-	o := &oracle{redis: dial(), atoll: &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}, proto: 3}
-	pipelines, preloaded := 0, 0
-	o.afterPipeline = func(rt *rapid.T, _ []step) {
-		disk.AdvanceClock() // Relative expiry times must agree with those of Redis.
-		if pipelines++; b.Node.Data.Namespace(commandtest.AID).WantsPreload() {
-			preloaded++
-		}
-		if !rapid.Bool().Draw(rt, "flush") {
-			return
-		}
-		if _, err := b.Node.Data.Flush(t.Context()); err != nil {
-			rt.Fatal(err)
-		}
-	}
-	rapid.Check(t, func(t *rapid.T) { o.check(t, mixedStep) })
-	if preloaded < pipelines/2 {
-		t.Errorf("preloading was on for %d of %d pipelines", preloaded, pipelines)
-	}
-}
-
 // A command that needs only a row's metadata reads nothing if the row cache has that.
 func TestMetadataSavesThePreload(t *testing.T) {
-	b, _ := openCold(t, 2)
+	b, _ := exectest.OpenCold(t, 2)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "STRLEN k1", ":7000")
+	exectest.Expect(t, b, s, "STRLEN k1", ":7000")
 	b.Pipeline(t, s, []string{"SET", "k0", strings.Repeat("v", 200_000)}) // The row cache doesn't hold a value of this size.
 	if _, err := b.Node.Data.Flush(t.Context()); err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
@@ -21,7 +22,7 @@ func TestShardsCommitTogether(t *testing.T) {
 	b := commandtest.New(t)
 	b.InstallShards(t, nil, 1, 1, 1, 1)
 	s, other, before := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret), lastIndex(b)
-	if got := b.Pipeline(t, s, words("PING", "INCR a", "INCR b", "INCR a", "GET c")...); got != "+PONG\r\n:1\r\n:1\r\n:2\r\n$-1\r\n" || lastIndex(b) != before+1 {
+	if got := b.Pipeline(t, s, exectest.Words("PING", "INCR a", "INCR b", "INCR a", "GET c")...); got != "+PONG\r\n:1\r\n:1\r\n:2\r\n$-1\r\n" || lastIndex(b) != before+1 {
 		t.Errorf("got %q with %d log entries", got, lastIndex(b)-before)
 	}
 	got := executeShared(t, b.Executor.NewBatcher(), []*command.Session{s, other}, [][]redcon.Command{pipelineOf("INCR c", "INCR a"), pipelineOf("INCR d", "INCR c")})
@@ -52,7 +53,7 @@ func TestShardsFailSeparately(t *testing.T) {
 		s := b.Session(t, commandtest.AWriteSecret)
 		c.fault(b)
 		var codes []string
-		for line := range strings.Lines(b.Pipeline(t, s, words("INCR b", "GET a", "INCR c", "INCR b")...)) {
+		for line := range strings.Lines(b.Pipeline(t, s, exectest.Words("INCR b", "GET a", "INCR c", "INCR b")...)) {
 			codes = append(codes, strings.Fields(line)[0])
 		}
 		if strings.Join(codes, " ") != c.replies || keysInShards(b) != c.keys {
@@ -70,11 +71,11 @@ func TestShardsKeepAnEarlierCommit(t *testing.T) {
 		t.Fatal(err)
 	}
 	length := fmt.Sprintf(":%d\r\n", store.SetTxBytesMax+1)
-	got := b.Pipeline(t, s, words("INCR c", "INCR d", "APPEND b "+strings.Repeat("v", store.SetTxBytesMax+1))...)
+	got := b.Pipeline(t, s, exectest.Words("INCR c", "INCR d", "APPEND b "+strings.Repeat("v", store.SetTxBytesMax+1))...)
 	if failed, others, _ := strings.Cut(got, "\r\n"); !strings.HasPrefix(failed, "-ERR ") || others != ":1\r\n"+length {
 		t.Errorf("got %q", got)
 	}
-	expect(t, b, s, "STRLEN b", length, "INCR d", ":2", "EXISTS c", ":0")
+	exectest.Expect(t, b, s, "STRLEN b", length, "INCR d", ":2", "EXISTS c", ":0")
 }
 
 // Namespace a has four shards, and namespace b one.
@@ -92,7 +93,7 @@ func TestShardsAnswerLikeOneNamespace(t *testing.T) {
 		for _, request := range rapid.SliceOfN(rapid.SampledFrom(requests), 5, 40).Draw(rt, "requests") {
 			lines = append(lines, strings.Split(strings.ReplaceAll(request, "@", rapid.SampledFrom([]string{"a", "b", "c", "d"}).Draw(rt, "key")), "|")...)
 		}
-		if got, want := b.Pipeline(t, sharded, words(lines...)...), b.Pipeline(t, whole, words(lines...)...); got != want {
+		if got, want := b.Pipeline(t, sharded, exectest.Words(lines...)...), b.Pipeline(t, whole, exectest.Words(lines...)...); got != want {
 			rt.Fatalf("got %.300q, want %.300q", got, want)
 		}
 	})
@@ -107,13 +108,13 @@ func TestShardsLockInAnyOrder(t *testing.T) {
 		s := b.Session(t, commandtest.AWriteSecret)
 		clients.Go(func() {
 			for range rounds {
-				b.Pipeline(t, s, words("INCR "+keys[:1], "INCR "+keys[1:])...)
+				b.Pipeline(t, s, exectest.Words("INCR "+keys[:1], "INCR "+keys[1:])...)
 			}
 		})
 	}
 	clients.Wait()
 	for _, key := range []string{"a", "b", "c", "d"} {
-		expect(t, b, b.Session(t, commandtest.AWriteSecret), "INCRBY "+key+" 0", fmt.Sprintf(":%d\r\n", 3*rounds))
+		exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "INCRBY "+key+" 0", fmt.Sprintf(":%d\r\n", 3*rounds))
 	}
 }
 

@@ -10,16 +10,17 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // blockInLoop takes a client to the point at which an event loop releases it.
-func blockInLoop(t *testing.T, j *command.Batcher, c *loopClient) {
+func blockInLoop(t *testing.T, j *command.Batcher, c *exectest.LoopClient) {
 	t.Helper()
-	iterate(t, j, c)
-	if iterate(t, j, c); c.verdict != command.Blocked || c.Out.Len() > 0 || !c.Waiting() {
-		t.Fatalf("the verdict is %d, with the reply %q", c.verdict, c.take())
+	exectest.Iterate(t, j, c)
+	if exectest.Iterate(t, j, c); c.Verdict != command.Blocked || c.Out.Len() > 0 || !c.Waiting() {
+		t.Fatalf("the verdict is %d, with the reply %q", c.Verdict, c.Take())
 	}
 }
 
@@ -29,11 +30,11 @@ func TestBlockedClientsAreServedInALoop(t *testing.T) {
 	first, second := newLoopClient(t, b, commandtest.AWriteSecret, "BLPOP l 0", "LLEN l"), newLoopClient(t, b, commandtest.AWriteSecret, "BLPOP l 0")
 	blockInLoop(t, j, first)
 	producer, before := newLoopClient(t, b, commandtest.AWriteSecret, "RPUSH l a b c"), lastIndex(b)
-	iterate(t, j, second, producer) // The second client blocks, and is served, in one batch.
-	<-first.woken
-	iterate(t, j, first, second)
-	iterate(t, j, first)
-	if got := producer.take() + first.take() + second.take(); got != ":3\r\n"+keyed("l", "a")+":1\r\n"+keyed("l", "b") || lastIndex(b) != before+1 {
+	exectest.Iterate(t, j, second, producer) // The second client blocks, and is served, in one batch.
+	<-first.Woken
+	exectest.Iterate(t, j, first, second)
+	exectest.Iterate(t, j, first)
+	if got := producer.Take() + first.Take() + second.Take(); got != ":3\r\n"+keyed("l", "a")+":1\r\n"+keyed("l", "b") || lastIndex(b) != before+1 {
 		t.Errorf("%d log entries, and the replies %q", lastIndex(b)-before, got)
 	}
 	if info := b.Do(t, producer.Session, "INFO", "clients", "commandstats"); !strings.Contains(info, "blocked_clients:0") || !strings.Contains(info, "cmdstat_blpop:calls=2,") {
@@ -45,11 +46,11 @@ func TestBlockedClientTimesOutInALoop(t *testing.T) {
 	b := commandtest.New(t)
 	j, c := b.Executor.NewBatcher(), newLoopClient(t, b, commandtest.AWriteSecret, "BLPOP l 0.001")
 	blockInLoop(t, j, c)
-	<-c.woken
-	if iterate(t, j, c); c.verdict != command.Added || c.take() != "*-1\r\n" {
-		t.Errorf("the verdict is %d", c.verdict)
+	<-c.Woken
+	if exectest.Iterate(t, j, c); c.Verdict != command.Added || c.Take() != "*-1\r\n" {
+		t.Errorf("the verdict is %d", c.Verdict)
 	}
-	expect(t, b, c.Session, "RPUSH l a", ":1", "LLEN l", ":1")
+	exectest.Expect(t, b, c.Session, "RPUSH l a", ":1", "LLEN l", ":1")
 }
 
 // TestUnusualEndsOfAWaitInALoop: Execute answers these, and the client takes no element.
@@ -60,7 +61,7 @@ func TestUnusualEndsOfAWaitInALoop(t *testing.T) {
 	}{
 		"close": {func(_ *commandtest.Bench, s *command.Session) { s.Close() }, ""},
 		"unblock": {func(b *commandtest.Bench, s *command.Session) {
-			expect(t, b, b.Session(t, commandtest.AWriteSecret), "CLIENT UNBLOCK "+strconv.FormatInt(s.ID, 10)+" ERROR", ":1")
+			exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "CLIENT UNBLOCK "+strconv.FormatInt(s.ID, 10)+" ERROR", ":1")
 		}, "-UNBLOCKED"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -68,12 +69,12 @@ func TestUnusualEndsOfAWaitInALoop(t *testing.T) {
 			j, c := b.Executor.NewBatcher(), newLoopClient(t, b, commandtest.AWriteSecret, "BLPOP l 0")
 			blockInLoop(t, j, c)
 			end.cause(b, c.Session)
-			<-c.woken
-			expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1", "LLEN l", ":1")
-			if iterate(t, j, c); c.verdict != command.Refused {
-				t.Errorf("the verdict is %d", c.verdict)
+			<-c.Woken
+			exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1", "LLEN l", ":1")
+			if exectest.Iterate(t, j, c); c.Verdict != command.Refused {
+				t.Errorf("the verdict is %d", c.Verdict)
 			}
-			if got := c.finishAlone(t, b); !strings.HasPrefix(got, end.reply) || (got == "") != (end.reply == "") {
+			if got := c.FinishAlone(t, b); !strings.HasPrefix(got, end.reply) || (got == "") != (end.reply == "") {
 				t.Errorf("got %q", got)
 			}
 		})
@@ -86,16 +87,16 @@ func TestBlockedInAFailedBatch(t *testing.T) {
 	thief := newLoopClient(t, b, commandtest.AWriteSecret, "MULTI", "LPOP l", "EXEC")
 	blocked, bad := newLoopClient(t, b, commandtest.AWriteSecret, "BLPOP l 0"), newLoopClient(t, b, commandtest.AWriteSecret, "BAD k")
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "RPUSH l a", ":1")
+	exectest.Expect(t, b, s, "RPUSH l a", ":1")
 	j := b.Executor.NewBatcher()
-	iterate(t, j, thief, blocked, bad)
-	if iterate(t, j, blocked); blocked.verdict != command.Refused {
-		t.Fatalf("the verdict is %d, although the list has an element", blocked.verdict)
+	exectest.Iterate(t, j, thief, blocked, bad)
+	if exectest.Iterate(t, j, blocked); blocked.Verdict != command.Refused {
+		t.Fatalf("the verdict is %d, although the list has an element", blocked.Verdict)
 	}
-	if got := blocked.finishAlone(t, b); got != keyed("l", "a") {
+	if got := blocked.FinishAlone(t, b); got != keyed("l", "a") {
 		t.Errorf("got %q", got)
 	}
-	expect(t, b, s, "RPUSH l b", ":1", "LLEN l", ":1")
+	exectest.Expect(t, b, s, "RPUSH l b", ":1", "LLEN l", ":1")
 }
 
 // TestBlockedInABatchThatFailsTwice: a request is interrupted, and the rerun of the requests before it can't be committed.
@@ -105,15 +106,15 @@ func TestBlockedInABatchThatFailsTwice(t *testing.T) {
 	writer := newLoopClient(t, b, commandtest.AWriteSecret, "SET k v")
 	long := newLoopClient(t, b, commandtest.AWriteSecret, "LONG k")
 	b.Node.Data.StopWrites(store.Quiesced)
-	iterate(t, b.Executor.NewBatcher(), blocked, writer, long)
-	for i, c := range []*loopClient{blocked, writer, long} {
+	exectest.Iterate(t, b.Executor.NewBatcher(), blocked, writer, long)
+	for i, c := range []*exectest.LoopClient{blocked, writer, long} {
 		if _, drop := c.Closing(); drop {
 			t.Errorf("client %d has lost its connection", i)
 		}
 	}
 	b.Node.Data.ResumeAsPrimary()
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1")
-	if got := blocked.finishAlone(t, b); got != keyed("l", "a") {
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1")
+	if got := blocked.FinishAlone(t, b); got != keyed("l", "a") {
 		t.Errorf("got %q", got)
 	}
 }
@@ -121,18 +122,18 @@ func TestBlockedInABatchThatFailsTwice(t *testing.T) {
 // TestServedReplyWaitsForTheCommit: if the push isn't confirmed, the connection closes, because a retry could take a second element.
 func TestServedReplyWaitsForTheCommit(t *testing.T) {
 	b := commandtest.New(t)
-	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 	b.Node.Data.SetCommitWaiter(tooFewLater{})
 	j, c := b.Executor.NewBatcher(), newLoopClient(t, b, commandtest.AWriteSecret, "BLPOP l 0")
 	blockInLoop(t, j, c)
 	producer := newLoopClient(t, b, commandtest.AWriteSecret, "RPUSH l a")
-	iterate(t, j, producer)
-	producer.commit.Abandon()
-	if iterate(t, j, c); c.commit == nil {
-		t.Fatalf("%q may be sent at once", c.take())
+	exectest.Iterate(t, j, producer)
+	producer.Commit.Abandon()
+	if exectest.Iterate(t, j, c); c.Commit == nil {
+		t.Fatalf("%q may be sent at once", c.Take())
 	}
-	if c.FailUnconfirmedReplies(c.replies, c.commit.Wait()) {
-		t.Errorf("the connection stays open, with %q", c.take())
+	if c.FailUnconfirmedReplies(c.Replies, c.Commit.Wait()) {
+		t.Errorf("the connection stays open, with %q", c.Take())
 	}
 }
 
@@ -140,15 +141,15 @@ func TestServedReplyWaitsForTheCommit(t *testing.T) {
 func TestExecuteSuspendsALongWait(t *testing.T) {
 	b := commandtest.New(t)
 	c := newLoopClient(t, b, commandtest.AWriteSecret, "SELECT 0", "BLPOP l 0")
-	if got := c.finishAlone(t, b); got != "+OK\r\n" {
+	if got := c.FinishAlone(t, b); got != "+OK\r\n" {
 		t.Fatalf("got %q", got)
 	}
-	if c.pending = c.Suspension.Take(); len(c.pending) != 1 {
-		t.Fatalf("%d commands are left", len(c.pending))
+	if c.Pending = c.Suspension.Take(); len(c.Pending) != 1 {
+		t.Fatalf("%d commands are left", len(c.Pending))
 	}
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1", "LLEN l", ":0")
-	if iterate(t, b.Executor.NewBatcher(), c); c.take() != keyed("l", "a") {
-		t.Errorf("the verdict is %d", c.verdict)
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1", "LLEN l", ":0")
+	if exectest.Iterate(t, b.Executor.NewBatcher(), c); c.Take() != keyed("l", "a") {
+		t.Errorf("the verdict is %d", c.Verdict)
 	}
 }
 
@@ -163,8 +164,8 @@ func TestNewEntryTriesFewConsumersOfEachGroup(t *testing.T) {
 	}
 	b := commandtest.NewWith(t, specs, command.Limits{})
 	j, producer := b.Executor.NewBatcher(), b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, producer, "XGROUP CREATE s a $ MKSTREAM", "+OK", "XGROUP CREATE s b $", "+OK")
-	var consumers []*loopClient
+	exectest.Expect(t, b, producer, "XGROUP CREATE s a $ MKSTREAM", "+OK", "XGROUP CREATE s b $", "+OK")
+	var consumers []*exectest.LoopClient
 	for group := range strings.FieldsSeq("a a a a a b a b b b") {
 		c := newLoopClient(t, b, commandtest.AWriteSecret, "XREADGROUP GROUP "+group+" c COUNT 1 BLOCK 0 STREAMS s >")
 		blockInLoop(t, j, c)
@@ -176,10 +177,10 @@ func TestNewEntryTriesFewConsumersOfEachGroup(t *testing.T) {
 		if calls != 4 {
 			t.Errorf("entry %d has caused %d calls of XREADGROUP, want two for each group", i, calls)
 		}
-		iterate(t, j, consumers...)
+		exectest.Iterate(t, j, consumers...)
 		var served []int
 		for k, c := range consumers {
-			if strings.Contains(c.take(), "job") {
+			if strings.Contains(c.Take(), "job") {
 				served = append(served, k)
 			}
 		}
@@ -187,9 +188,9 @@ func TestNewEntryTriesFewConsumersOfEachGroup(t *testing.T) {
 			t.Errorf("entry %d has gone to the consumers %v, want %v", i, served, want)
 		}
 	}
-	expect(t, b, producer, "XGROUP DESTROY s a", ":1")
+	exectest.Expect(t, b, producer, "XGROUP DESTROY s a", ":1")
 	for _, k := range []int{2, 3, 4, 6} {
-		if iterate(t, j, consumers[k]); !strings.HasPrefix(consumers[k].take(), "-NOGROUP") {
+		if exectest.Iterate(t, j, consumers[k]); !strings.HasPrefix(consumers[k].Take(), "-NOGROUP") {
 			t.Errorf("consumer %d has missed the end of its group", k)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/seedtest"
@@ -31,12 +32,12 @@ func TestTransactionsShareABatch(t *testing.T) {
 	limiter := []string{"MULTI", "INCR n", "EXPIRE n 60", "EXEC"}
 	one, other := newLoopClient(t, b, commandtest.AWriteSecret, limiter...), newLoopClient(t, b, commandtest.AWriteSecret, limiter...)
 	plain, before := newLoopClient(t, b, commandtest.AWriteSecret, "INCR n"), lastIndex(b)
-	iterate(t, b.Executor.NewBatcher(), one, plain, other)
+	exectest.Iterate(t, b.Executor.NewBatcher(), one, plain, other)
 	want := twoQueued + "*2\r\n:1\r\n:1\r\n" + ":2\r\n" + twoQueued + "*2\r\n:3\r\n:1\r\n"
-	if got := one.take() + plain.take() + other.take(); got != want || lastIndex(b) != before+1 {
+	if got := one.Take() + plain.Take() + other.Take(); got != want || lastIndex(b) != before+1 {
 		t.Errorf("%d log entries, and the replies %q", lastIndex(b)-before, got)
 	}
-	expect(t, b, one.Session, "EXEC", "-ERR EXEC without MULTI")
+	exectest.Expect(t, b, one.Session, "EXEC", "-ERR EXEC without MULTI")
 }
 
 // TestSharedTransactionsMatchSeparateOnes: replies, data and statistics don't depend on whether transactions share batches, also under
@@ -49,9 +50,9 @@ func TestSharedTransactionsMatchSeparateOnes(t *testing.T) {
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	batched, alone := commandtest.NewFrozen(t), commandtest.NewFrozen(t)
-	var one, other []*loopClient
+	var one, other []*exectest.LoopClient
 	for _, b := range []*commandtest.Bench{batched, alone} {
-		bound(t, b, &atollpb.Limits{ValueBytes: &atollpb.Limit{Hard: 10}})
+		exectest.SetLimits(t, b, &atollpb.Limits{ValueBytes: &atollpb.Limit{Hard: 10}})
 	}
 	for _, secret := range slices.Repeat([]string{commandtest.AWriteSecret, commandtest.BWriteSecret, commandtest.AReadSecret}, 3) {
 		one, other = append(one, newLoopClient(t, batched, secret)), append(other, newLoopClient(t, alone, secret))
@@ -64,17 +65,17 @@ func TestSharedTransactionsMatchSeparateOnes(t *testing.T) {
 				r := strings.NewReplacer("#", strconv.Itoa(i), "~", strconv.Itoa(rng.IntN(2)))
 				sent[i] = append(sent[i], r.Replace(forms[rng.IntN(len(forms))]))
 			}
-			one[i].pending = pipelineOf(sent[i]...)
+			one[i].Pending = pipelineOf(sent[i]...)
 		}
 		for range 3 {
-			iterate(t, j, one...)
+			exectest.Iterate(t, j, one...)
 		}
 		for i := range one {
 			var want strings.Builder
 			for _, line := range sent[i] {
 				want.WriteString(alone.Do(t, other[i].Session, strings.Fields(line)...))
 			}
-			if got := one[i].finishAlone(t, batched); got != want.String() {
+			if got := one[i].FinishAlone(t, batched); got != want.String() {
 				t.Fatalf("seed %d: %q of session %d: together %q, alone %q", seed, sent[i], i, got, want.String())
 			}
 		}
@@ -103,17 +104,17 @@ func TestSharedTransactionIsAtomic(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := withCommand(t, "bad", func(*family.Ctx) { panic("broken") })
-			bound(t, b, c.limits)
+			exectest.SetLimits(t, b, c.limits)
 			plain, multi := newLoopClient(t, b, commandtest.AWriteSecret, "INCR n"), newLoopClient(t, b, commandtest.AWriteSecret, "MULTI", "SET a v", c.last, "EXEC")
 			j := b.Executor.NewBatcher()
-			iterate(t, j, plain, multi)
-			if iterate(t, j, multi); multi.verdict != command.Refused {
-				t.Errorf("the second offer of EXEC has the verdict %d", multi.verdict)
+			exectest.Iterate(t, j, plain, multi)
+			if exectest.Iterate(t, j, multi); multi.Verdict != command.Refused {
+				t.Errorf("the second offer of EXEC has the verdict %d", multi.Verdict)
 			}
-			if got := plain.take() + multi.finishAlone(t, b); !strings.HasPrefix(got, ":1\r\n"+twoQueued+c.error) {
+			if got := plain.Take() + multi.FinishAlone(t, b); !strings.HasPrefix(got, ":1\r\n"+twoQueued+c.error) {
 				t.Errorf("got %q", got)
 			}
-			expect(t, b, plain.Session, "EXISTS a b", ":0", "GET n", "$1\r\n1")
+			exectest.Expect(t, b, plain.Session, "EXISTS a b", ":0", "GET n", "$1\r\n1")
 		})
 	}
 }
@@ -122,24 +123,24 @@ func TestSharedTransactionIsAtomic(t *testing.T) {
 func TestOversizedReplyOfASharedTransaction(t *testing.T) {
 	b := commandtest.New(t)
 	other := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, other, "SET k "+strings.Repeat("v", 100<<10), "+OK")
+	exectest.Expect(t, b, other, "SET k "+strings.Repeat("v", 100<<10), "+OK")
 	c := newLoopClient(t, b, commandtest.AWriteSecret, "MULTI", "SET written 1", "GET k", "EXEC")
 	c.Out = family.NewReply(64 << 10)
-	iterate(t, b.Executor.NewBatcher(), newLoopClient(t, b, commandtest.AWriteSecret, "INCR n"), c)
-	if got := c.take(); !strings.HasPrefix(got, twoQueued+"-EXECABORT") { // The connection may be evicted, so there is no second attempt.
+	exectest.Iterate(t, b.Executor.NewBatcher(), newLoopClient(t, b, commandtest.AWriteSecret, "INCR n"), c)
+	if got := c.Take(); !strings.HasPrefix(got, twoQueued+"-EXECABORT") { // The connection may be evicted, so there is no second attempt.
 		t.Errorf("got %.200q", got)
 	}
-	expect(t, b, other, "EXISTS written", ":0", "GET n", "$1\r\n1")
+	exectest.Expect(t, b, other, "EXISTS written", ":0", "GET n", "$1\r\n1")
 }
 
 // TestWatchedTransactionSeesItsNeighbours: a write earlier in the same iteration aborts a transaction that watches the key.
 func TestWatchedTransactionSeesItsNeighbours(t *testing.T) {
 	b := commandtest.New(t)
 	writer, watcher := newLoopClient(t, b, commandtest.AWriteSecret, "SET k theirs"), newLoopClient(t, b, commandtest.AWriteSecret, "MULTI", "SET k mine", "EXEC")
-	expect(t, b, watcher.Session, "WATCH k", "+OK")
-	watcher.take()
-	iterate(t, b.Executor.NewBatcher(), writer, watcher)
-	if got := watcher.finishAlone(t, b); got != "+OK\r\n+QUEUED\r\n*-1\r\n" {
+	exectest.Expect(t, b, watcher.Session, "WATCH k", "+OK")
+	watcher.Take()
+	exectest.Iterate(t, b.Executor.NewBatcher(), writer, watcher)
+	if got := watcher.FinishAlone(t, b); got != "+OK\r\n+QUEUED\r\n*-1\r\n" {
 		t.Errorf("got %q", got)
 	}
 }
@@ -147,14 +148,14 @@ func TestWatchedTransactionSeesItsNeighbours(t *testing.T) {
 // TestUnconfirmedSharedTransaction: only the reply to EXEC depends on the commit.
 func TestUnconfirmedSharedTransaction(t *testing.T) {
 	b := commandtest.New(t)
-	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 	b.Node.Data.SetCommitWaiter(tooFewLater{})
 	c := newLoopClient(t, b, commandtest.AWriteSecret, "MULTI", "INCR n", "GET n", "EXEC")
-	iterate(t, b.Executor.NewBatcher(), c)
-	if !c.FailUnconfirmedReplies(c.replies, c.commit.Wait()) {
+	exectest.Iterate(t, b.Executor.NewBatcher(), c)
+	if !c.FailUnconfirmedReplies(c.Replies, c.Commit.Wait()) {
 		t.Fatal("the connection is closed")
 	}
-	if got := c.take(); !strings.HasPrefix(got, twoQueued+"-MAYBE") || strings.Count(got, "\r\n") != 4 {
+	if got := c.Take(); !strings.HasPrefix(got, twoQueued+"-MAYBE") || strings.Count(got, "\r\n") != 4 {
 		t.Errorf("got %q", got)
 	}
 }
@@ -163,7 +164,7 @@ func TestUnconfirmedSharedTransaction(t *testing.T) {
 func TestCommandsBehindARefusedExec(t *testing.T) {
 	b := commandtest.New(t)
 	c := newLoopClient(t, b, commandtest.AWriteSecret, "MULTI", "EXEC now", "INCR n", "MULTI", "GET n", "EXEC")
-	if got := c.finishAlone(t, b); !strings.HasSuffix(got, "command\r\n:1\r\n+OK\r\n+QUEUED\r\n*1\r\n$1\r\n1\r\n") {
+	if got := c.FinishAlone(t, b); !strings.HasSuffix(got, "command\r\n:1\r\n+OK\r\n+QUEUED\r\n*1\r\n$1\r\n1\r\n") {
 		t.Errorf("got %q", got)
 	}
 }

@@ -10,70 +10,19 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/host/race"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )
 
-// loopClient is a session that a test serves in the way of an event loop.
-type loopClient struct {
-	*command.Session
-	pending []redcon.Command
-	woken   chan struct{}
-	verdict command.Verdict        // The answer to the last offer.
-	commit  *command.PendingCommit // What the replies of the last iteration wait for.
-	replies int
-}
-
-func newLoopClient(t *testing.T, b *commandtest.Bench, secret string, lines ...string) *loopClient {
+func newLoopClient(t *testing.T, b *commandtest.Bench, secret string, lines ...string) *exectest.LoopClient {
 	t.Helper()
-	c := &loopClient{Session: b.Session(t, secret), pending: pipelineOf(lines...), woken: make(chan struct{}, 16)}
+	c := &exectest.LoopClient{Session: b.Session(t, secret), Pending: pipelineOf(lines...), Woken: make(chan struct{}, 16)}
 	c.Out.Reset(0)
-	c.Suspension.Wake = func() { c.woken <- struct{}{} }
+	c.Suspension.Wake = func() { c.Woken <- struct{}{} }
 	t.Cleanup(func() { b.Executor.BeginClose(c.Session) })
 	return c
-}
-
-// take returns the client's replies so far.
-func (c *loopClient) take() string {
-	defer c.Out.Reset(0)
-	return string(c.Out.Bytes())
-}
-
-// finishAlone executes the client's pending commands outside of any shared batch, and returns all its replies.
-func (c *loopClient) finishAlone(t *testing.T, b *commandtest.Bench) string {
-	t.Helper()
-	if err := b.Executor.Execute(t.Context(), c.Session, c.pending, func() error { return nil }); err != nil {
-		t.Fatal(err)
-	}
-	c.pending = nil
-	return c.take()
-}
-
-// iterate offers the clients' pending commands in one iteration, and returns the number of results.
-func iterate(t *testing.T, j *command.Batcher, clients ...*loopClient) (results int) {
-	t.Helper()
-	if !j.Begin() {
-		t.Error("no store handle")
-		return 0
-	}
-	defer j.End()
-	var offered []*loopClient
-	for _, c := range clients {
-		if len(c.pending) == 0 {
-			continue
-		}
-		if c.verdict = j.Offer(c.Session, c.pending); c.verdict == command.Added {
-			offered = append(offered, c)
-		}
-	}
-	j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) {
-		results++
-		for k, i := range r.Numbers {
-			offered[i].pending, offered[i].commit, offered[i].replies = r.Rests[k], r.Unsettled, r.Replies[k]
-		}
-	})
-	return results
 }
 
 func lastIndex(b *commandtest.Bench) uint64 { return b.Node.Data.Applied().Index }
@@ -88,39 +37,39 @@ func TestNamespacesShareALogEntry(t *testing.T) {
 	b := commandtest.New(t)
 	one, other := newLoopClient(t, b, commandtest.AWriteSecret, "SET k a"), newLoopClient(t, b, commandtest.BWriteSecret, "SET k b", "INCR n")
 	reader, before := newLoopClient(t, b, commandtest.AReadSecret, "PING"), lastIndex(b)
-	if results := iterate(t, b.Executor.NewBatcher(), one, other, reader); results != 1 || lastIndex(b) != before+1 {
+	if results := exectest.Iterate(t, b.Executor.NewBatcher(), one, other, reader); results != 1 || lastIndex(b) != before+1 {
 		t.Errorf("%d results and %d log entries, want one of each", results, lastIndex(b)-before)
 	}
-	if got := one.take() + other.take() + reader.take(); got != "+OK\r\n+OK\r\n:1\r\n+PONG\r\n" {
+	if got := one.Take() + other.Take() + reader.Take(); got != "+OK\r\n+OK\r\n:1\r\n+PONG\r\n" {
 		t.Errorf("got %q", got)
 	}
-	expect(t, b, one.Session, "GET k", "$1\r\na", "DBSIZE", ":1")
-	expect(t, b, other.Session, "GET k", "$1\r\nb", "DBSIZE", ":2")
+	exectest.Expect(t, b, one.Session, "GET k", "$1\r\na", "DBSIZE", ":1")
+	exectest.Expect(t, b, other.Session, "GET k", "$1\r\nb", "DBSIZE", ":2")
 }
 
 // TestRoundKeepsDurabilitySeparate: only the namespace that asks for an fsync waits for it.
 func TestRoundKeepsDurabilitySeparate(t *testing.T) {
 	b := commandtest.New(t)
-	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 	b.Node.Data.SetCommitWaiter(tooFewLater{})
 	strict, lax := newLoopClient(t, b, commandtest.AWriteSecret, "SET k a"), newLoopClient(t, b, commandtest.BWriteSecret, "SET k b")
-	iterate(t, b.Executor.NewBatcher(), strict, lax)
-	if strict.commit == nil || lax.commit != nil {
-		t.Fatalf("the strict namespace waits for %v, and the other for %v", strict.commit, lax.commit)
+	exectest.Iterate(t, b.Executor.NewBatcher(), strict, lax)
+	if strict.Commit == nil || lax.Commit != nil {
+		t.Fatalf("the strict namespace waits for %v, and the other for %v", strict.Commit, lax.Commit)
 	}
-	strict.commit.Abandon()
+	strict.Commit.Abandon()
 }
 
 // TestRoundKeepsErrorsSeparate: a namespace's write is committed although a command of the next one panics.
 func TestRoundKeepsErrorsSeparate(t *testing.T) {
 	b := withCommand(t, "bad", func(*family.Ctx) { panic("broken") })
 	good, hurt := newLoopClient(t, b, commandtest.AWriteSecret, "INCR n"), newLoopClient(t, b, commandtest.BWriteSecret, "INCR n", "BAD k")
-	iterate(t, b.Executor.NewBatcher(), good, hurt)
-	if got := good.take(); got != ":1\r\n" {
+	exectest.Iterate(t, b.Executor.NewBatcher(), good, hurt)
+	if got := good.Take(); got != ":1\r\n" {
 		t.Errorf("got %q", got)
 	}
-	expect(t, b, good.Session, "GET n", "$1\r\n1")
-	expect(t, b, b.Session(t, commandtest.BWriteSecret), "EXISTS n", ":0")
+	exectest.Expect(t, b, good.Session, "GET n", "$1\r\n1")
+	exectest.Expect(t, b, b.Session(t, commandtest.BWriteSecret), "EXISTS n", ":0")
 }
 
 // TestRoundsDoNotDeadlock: two event loops lock the same keys of two namespaces in opposite orders.
@@ -136,8 +85,8 @@ func TestRoundsDoNotDeadlock(t *testing.T) {
 	for _, secrets := range [][2]string{{commandtest.AWriteSecret, commandtest.BWriteSecret}, {commandtest.BWriteSecret, commandtest.AWriteSecret}} {
 		first, second := newLoopClient(t, b, secrets[0], "INCR n", "MEET n"), newLoopClient(t, b, secrets[1], "INCR n")
 		loops.Go(func() {
-			iterate(t, b.Executor.NewBatcher(), first, second)
-			if got := first.take() + second.take(); got != ":1\r\n+OK\r\n:2\r\n" {
+			exectest.Iterate(t, b.Executor.NewBatcher(), first, second)
+			if got := first.Take() + second.Take(); got != ":1\r\n+OK\r\n:2\r\n" {
 				t.Errorf("got %q", got)
 			}
 		})
@@ -157,7 +106,7 @@ func TestLockWaitEndsTheRound(t *testing.T) {
 	quick, waiting, j := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret), b.Executor.NewBatcher()
 	var other sync.WaitGroup
 	defer other.Wait()
-	other.Go(func() { iterate(t, b.Executor.NewBatcher(), holder) })
+	other.Go(func() { exectest.Iterate(t, b.Executor.NewBatcher(), holder) })
 	<-entered
 	release := sync.OnceFunc(func() { close(leave) })
 	defer release()
@@ -199,7 +148,7 @@ func TestStalledBatchDoesNotHoldItsRound(t *testing.T) {
 	if !slices.Equal(answered, []int{0}) {
 		t.Fatalf("the second worker has answered the sessions %v", answered)
 	}
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "GET k", "$1\r\nv")
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "GET k", "$1\r\nv")
 }
 
 // TestLongBatchEndsTheRound: a tenant with one command is answered before another's long pipeline begins.
@@ -236,7 +185,7 @@ func (g stallingGroup) Appending(uint64) {
 // TestStalledCommitDoesNotHoldReads: the worker that takes over answers the reads of a round whose commit has stalled.
 func TestStalledCommitDoesNotHoldReads(t *testing.T) {
 	b, group := commandtest.New(t), stallingGroup{entered: make(chan struct{}), leave: make(chan struct{})}
-	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_DURABLE })
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_DURABLE })
 	b.Node.Data.SetCommitWaiter(group)
 	writer, reader, j := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret), b.Executor.NewBatcher()
 	if !j.Begin() || !added(j, writer, pipelineOf("SET k v")) || !added(j, reader, pipelineOf("GET k")) {

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/seedtest"
@@ -159,12 +160,12 @@ func TestSplitBatchIsChargedOnce(t *testing.T) {
 	b := commandtest.NewWith(t, append(command.All(), bad), command.Limits{})
 	clock(b)
 	good, hurt := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{CommandsPerSecond: hard(5)})
+	exectest.SetLimits(t, b, &atollpb.Limits{CommandsPerSecond: exectest.HardLimit(5)})
 	got := executeShared(t, b.Executor.NewBatcher(), []*command.Session{good, hurt}, [][]redcon.Command{pipelineOf("GET k", "GET k"), pipelineOf("BAD", "GET k")})
 	if got[0] != "$-1\r\n$-1\r\n" || !strings.HasPrefix(got[1], "-") || strings.Contains(got[1], "LIMIT") {
 		t.Errorf("got %q", got)
 	}
-	expect(t, b, good, "GET k", "$-1", "GET k", "-LIMIT commands per second:")
+	exectest.Expect(t, b, good, "GET k", "$-1", "GET k", "-LIMIT commands per second:")
 }
 
 // TestFailedSharedBatchWritesNothing: if the commit fails, every session that wrote gets an error. Commands that don't write keep their
@@ -208,7 +209,7 @@ func TestLargeSharedBatch(t *testing.T) {
 // doesn't wait. A blocked client that the write serves also waits for the fsync.
 func TestRepliesWaitForCommit(t *testing.T) {
 	b := commandtest.New(t)
-	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_LOCAL })
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_LOCAL })
 	j, log := b.Executor.NewBatcher(), b.Node.Data.Log()
 	execute := func(line string) (unsettled *command.PendingCommit) {
 		t.Helper()
@@ -240,10 +241,10 @@ func TestRepliesWaitForCommit(t *testing.T) {
 		t.Error("a read waits for the disk")
 	}
 
-	w := waiters{t: t, b: b}
-	w.wait(commandtest.AWriteSecret, "BLPOP queue 0")
+	w := exectest.Waiters{T: t, Bench: b}
+	w.Wait(commandtest.AWriteSecret, "BLPOP queue 0")
 	u := execute("RPUSH queue a")
-	w.answered(0, keyed("queue", "a"))
+	w.Answered(0, keyed("queue", "a"))
 	synced("BLPOP")
 	if u != nil {
 		if err := u.Wait(); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
@@ -36,8 +37,8 @@ func TestWaitersOfAPausedPrimary(t *testing.T) {
 				})
 				time.Sleep(2 * holdTimeout) // The node's age must not count as a pause.
 				b.Executor.UnblockIfNotPrimary()
-				w := &waiters{t: t, b: b}
-				w.wait(commandtest.AWriteSecret, "BLPOP k 0")
+				w := &exectest.Waiters{T: t, Bench: b}
+				w.Wait(commandtest.AWriteSecret, "BLPOP k 0")
 
 				b.Node.SetLoading(true)
 				view := commandtest.FullView(101)
@@ -49,8 +50,8 @@ func TestWaitersOfAPausedPrimary(t *testing.T) {
 
 				b.InstallView(t, commandtest.FullView(102))
 				b.Node.SetLoading(false)
-				expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH k v", ":1")
-				w.answered(0, tt.want)
+				exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH k v", ":1")
+				w.Answered(0, tt.want)
 			})
 		})
 	}

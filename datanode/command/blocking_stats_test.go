@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 )
 
 func TestBlockedCommandsCountAsFailed(t *testing.T) {
@@ -26,14 +27,14 @@ func TestBlockedCommandsCountAsFailed(t *testing.T) {
 	} {
 		name := strings.ToLower(strings.Fields(test.blocked)[0])
 		t.Run(name+"/"+test.end, func(t *testing.T) {
-			w, s := newWaiters(t)
-			expect(t, w.b, s, "XGROUP CREATE x g $ MKSTREAM", "+OK")
-			w.wait(commandtest.AWriteSecret, test.blocked)
-			expect(t, w.b, s, strings.ReplaceAll(test.end, "<id>", strconv.FormatInt(w.session[0].ID, 10)), "")
-			reply := <-w.replies[0]
+			w, s := exectest.NewWaiters(t)
+			exectest.Expect(t, w.Bench, s, "XGROUP CREATE x g $ MKSTREAM", "+OK")
+			w.Wait(commandtest.AWriteSecret, test.blocked)
+			exectest.Expect(t, w.Bench, s, strings.ReplaceAll(test.end, "<id>", strconv.FormatInt(w.Sessions[0].ID, 10)), "")
+			reply := <-w.Replies[0]
 			want := regexp.MustCompile("cmdstat_" + name + ":calls=1,.*rejected_calls=0,failed_calls=" + test.failed)
 			for _, secret := range []string{commandtest.AWriteSecret, commandtest.AdminSecret} {
-				if got := w.b.Do(t, w.b.Session(t, secret), "INFO", "commandstats"); !want.MatchString(got) {
+				if got := w.Bench.Do(t, w.Bench.Session(t, secret), "INFO", "commandstats"); !want.MatchString(got) {
 					t.Errorf("after the reply %q, the statistics are %q", reply, got)
 				}
 			}

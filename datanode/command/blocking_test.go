@@ -11,77 +11,11 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
-
-// waiters tracks sessions that are blocked in a command.
-type waiters struct {
-	t       *testing.T
-	b       *commandtest.Bench
-	n       int
-	replies []chan string
-	session []*command.Session
-}
-
-// wait sends a command on a new session with the given token, and returns once the command's batch has ended and CLIENT UNBLOCK can
-// end its wait. The session counts as blocked earlier, while that batch may still hold claims on other waiters.
-func (w *waiters) wait(secret string, line string) {
-	w.t.Helper()
-	s := w.b.Session(w.t, secret)
-	var asleep atomic.Bool
-	s.OnBlockingWait(func() func() {
-		asleep.Store(true)
-		return func() {}
-	})
-	reply := make(chan string, 1)
-	var call sync.WaitGroup
-	call.Go(func() { reply <- w.b.Do(w.t, s, strings.Fields(line)...) })
-	w.t.Cleanup(func() {
-		if !w.t.Failed() { // the test's context cancels blocked commands; a failure may mean that it doesn't
-			call.Wait()
-		}
-	})
-	w.n++
-	w.blocked(w.n)
-	for (!asleep.Load() || !s.Waiting()) && len(reply) == 0 {
-		time.Sleep(100 * time.Microsecond)
-	}
-	w.replies, w.session = append(w.replies, reply), append(w.session, s)
-}
-
-// blocked waits until exactly n sessions are blocked.
-func (w *waiters) blocked(n int) {
-	w.t.Helper()
-	admin := w.b.Session(w.t, commandtest.AdminSecret)
-	defer w.b.Registry.Remove(admin)
-	want := fmt.Sprintf("blocked_clients:%d\r\n", n)
-	for end := time.Now().Add(time.Minute); !strings.Contains(w.b.Do(w.t, admin, "INFO", "clients"), want); time.Sleep(100 * time.Microsecond) {
-		if time.Now().After(end) {
-			w.t.Fatalf("there are no %d waiters", n)
-		}
-	}
-}
-
-// answered waits for the reply of waiter i and compares it with want.
-func (w *waiters) answered(i int, want string) {
-	w.t.Helper()
-	select {
-	case got := <-w.replies[i]:
-		w.n--
-		if got != want {
-			w.t.Errorf("waiter %d got %q, want %q", i, got, want)
-		}
-	case <-time.After(time.Minute):
-		w.t.Fatalf("waiter %d was not answered", i)
-	}
-}
-
-func newWaiters(t *testing.T) (*waiters, *command.Session) {
-	b := commandtest.New(t)
-	return &waiters{t: t, b: b}, b.Session(t, commandtest.AWriteSecret)
-}
 
 func keyed(key, value string) string {
 	return fmt.Sprintf("*2\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n", len(key), key, len(value), value)
@@ -90,31 +24,31 @@ func keyed(key, value string) string {
 // TestWaitersAreServedWithinTheBatch checks that no client sees an element that is served to a waiter, not even the pusher later in the
 // same pipeline.
 func TestWaitersAreServedWithinTheBatch(t *testing.T) {
-	w, s := newWaiters(t)
-	w.wait(commandtest.AWriteSecret, "BLPOP k 0")
-	w.wait(commandtest.AWriteSecret, "BRPOP j k 0")
-	before := w.b.Node.Data.Applied().Index
-	got := w.b.Pipeline(t, s, []string{"RPUSH", "k", "a", "b", "c"}, []string{"LRANGE", "k", "0", "-1"}, []string{"RPUSH", "k", "d"})
+	w, s := exectest.NewWaiters(t)
+	w.Wait(commandtest.AWriteSecret, "BLPOP k 0")
+	w.Wait(commandtest.AWriteSecret, "BRPOP j k 0")
+	before := w.Bench.Node.Data.Applied().Index
+	got := w.Bench.Pipeline(t, s, []string{"RPUSH", "k", "a", "b", "c"}, []string{"LRANGE", "k", "0", "-1"}, []string{"RPUSH", "k", "d"})
 	if want := ":3\r\n*1\r\n$1\r\nb\r\n:2\r\n"; got != want {
 		t.Errorf("the pusher got %q, want %q", got, want)
 	}
-	w.answered(0, keyed("k", "a"))
-	w.answered(1, keyed("k", "c"))
-	if n := w.b.Node.Data.Applied().Index - before; n != 1 {
+	w.Answered(0, keyed("k", "a"))
+	w.Answered(1, keyed("k", "c"))
+	if n := w.Bench.Node.Data.Applied().Index - before; n != 1 {
 		t.Errorf("it took %d entries", n)
 	}
 }
 
 func TestWaitersAreServedInOrder(t *testing.T) {
-	w, s := newWaiters(t)
+	w, s := exectest.NewWaiters(t)
 	for range 5 {
-		w.wait(commandtest.AWriteSecret, "BLPOP other k 0")
+		w.Wait(commandtest.AWriteSecret, "BLPOP other k 0")
 	}
 	for i := range 5 {
-		expect(t, w.b, s, "RPUSH k "+strconv.Itoa(i), ":1")
-		w.answered(i, keyed("k", strconv.Itoa(i)))
+		exectest.Expect(t, w.Bench, s, "RPUSH k "+strconv.Itoa(i), ":1")
+		w.Answered(i, keyed("k", strconv.Itoa(i)))
 	}
-	expect(t, w.b, s, "EXISTS k", ":0")
+	exectest.Expect(t, w.Bench, s, "EXISTS k", ":0")
 }
 
 // TestWritesThatServe checks that every kind of write serves waiters, and that for a transaction only the final state counts.
@@ -149,18 +83,18 @@ func TestWritesThatServe(t *testing.T) {
 		"EXEC with SWAPDB":   {"BLPOP k 0", []string{"MULTI", "SELECT 1", "RPUSH k a", "SWAPDB 0 1", "EXEC"}, keyed("k", "a"), true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, s := newWaiters(t)
-			w.wait(commandtest.AWriteSecret, tt.wait)
+			w, s := exectest.NewWaiters(t)
+			w.Wait(commandtest.AWriteSecret, tt.wait)
 			for _, line := range tt.write {
-				w.b.Do(t, s, strings.Fields(line)...)
+				w.Bench.Do(t, s, strings.Fields(line)...)
 			}
 			if tt.served {
-				w.answered(0, tt.want)
+				w.Answered(0, tt.want)
 				return
 			}
-			w.blocked(1)
-			w.session[0].Close()
-			w.answered(0, "")
+			w.Blocked(1)
+			w.Sessions[0].Close()
+			w.Answered(0, "")
 		})
 	}
 }
@@ -168,72 +102,72 @@ func TestWritesThatServe(t *testing.T) {
 // TestWaitersForAWaitersWrite checks that serving a waiter also serves the waiters on the key that it writes. The batch must have locked
 // those keys in advance.
 func TestWaitersForAWaitersWrite(t *testing.T) {
-	w, s := newWaiters(t)
-	w.wait(commandtest.AWriteSecret, "BLMOVE a b LEFT LEFT 0")
-	w.wait(commandtest.AWriteSecret, "BLMOVE b c LEFT LEFT 0")
-	w.wait(commandtest.AWriteSecret, "BLPOP c 0")
-	expect(t, w.b, s, "RPUSH a v", ":1", "EXISTS a b c", ":0")
-	w.answered(0, "$1\r\nv\r\n")
-	w.answered(1, "$1\r\nv\r\n")
-	w.answered(2, keyed("c", "v"))
+	w, s := exectest.NewWaiters(t)
+	w.Wait(commandtest.AWriteSecret, "BLMOVE a b LEFT LEFT 0")
+	w.Wait(commandtest.AWriteSecret, "BLMOVE b c LEFT LEFT 0")
+	w.Wait(commandtest.AWriteSecret, "BLPOP c 0")
+	exectest.Expect(t, w.Bench, s, "RPUSH a v", ":1", "EXISTS a b c", ":0")
+	w.Answered(0, "$1\r\nv\r\n")
+	w.Answered(1, "$1\r\nv\r\n")
+	w.Answered(2, keyed("c", "v"))
 }
 
 // TestP6WaitersOfAnotherNamespace checks guarantee P6 (tenant isolation) for blocked clients.
 func TestP6WaitersOfAnotherNamespace(t *testing.T) {
-	w, s := newWaiters(t)
-	w.wait(commandtest.BWriteSecret, "BLPOP k 0")
-	expect(t, w.b, s, "RPUSH k v", ":1", "LLEN k", ":1", "FLUSHALL", "+OK", "SWAPDB 0 1", "+OK")
-	if got := w.b.Do(t, s, "INFO", "clients"); !strings.Contains(got, "blocked_clients:0") {
+	w, s := exectest.NewWaiters(t)
+	w.Wait(commandtest.BWriteSecret, "BLPOP k 0")
+	exectest.Expect(t, w.Bench, s, "RPUSH k v", ":1", "LLEN k", ":1", "FLUSHALL", "+OK", "SWAPDB 0 1", "+OK")
+	if got := w.Bench.Do(t, s, "INFO", "clients"); !strings.Contains(got, "blocked_clients:0") {
 		t.Errorf("A sees B's waiter: %q", got)
 	}
-	id := strconv.FormatInt(w.session[0].ID, 10)
-	expect(t, w.b, s, "CLIENT UNBLOCK "+id, ":0")
-	w.blocked(1)
-	expect(t, w.b, w.b.Session(t, commandtest.BWriteSecret), "RPUSH k w", ":1")
-	w.answered(0, keyed("k", "w"))
+	id := strconv.FormatInt(w.Sessions[0].ID, 10)
+	exectest.Expect(t, w.Bench, s, "CLIENT UNBLOCK "+id, ":0")
+	w.Blocked(1)
+	exectest.Expect(t, w.Bench, w.Bench.Session(t, commandtest.BWriteSecret), "RPUSH k w", ":1")
+	w.Answered(0, keyed("k", "w"))
 }
 
 // TestWaitsEnd checks each way in which a wait can end without an element, and that the former waiter doesn't take the next element.
 func TestWaitsEnd(t *testing.T) {
 	for name, tt := range map[string]struct {
 		wait string
-		end  func(w *waiters, s *command.Session)
+		end  func(w *exectest.Waiters, s *command.Session)
 		want string
 	}{
-		"timeout":         {"BLPOP k 0.05", func(*waiters, *command.Session) {}, "*-1\r\n"},
-		"timeout of move": {"BLMOVE k l LEFT LEFT 0.05", func(*waiters, *command.Session) {}, "*-1\r\n"},
-		"CLIENT UNBLOCK": {"BLPOP k 0", func(w *waiters, s *command.Session) {
-			expect(w.t, w.b, s, "CLIENT UNBLOCK "+strconv.FormatInt(w.session[0].ID, 10), ":1")
+		"timeout":         {"BLPOP k 0.05", func(*exectest.Waiters, *command.Session) {}, "*-1\r\n"},
+		"timeout of move": {"BLMOVE k l LEFT LEFT 0.05", func(*exectest.Waiters, *command.Session) {}, "*-1\r\n"},
+		"CLIENT UNBLOCK": {"BLPOP k 0", func(w *exectest.Waiters, s *command.Session) {
+			exectest.Expect(w.T, w.Bench, s, "CLIENT UNBLOCK "+strconv.FormatInt(w.Sessions[0].ID, 10), ":1")
 		}, "*-1\r\n"},
-		"CLIENT UNBLOCK ERROR": {"BLPOP k 0", func(w *waiters, s *command.Session) {
-			expect(w.t, w.b, s, "CLIENT UNBLOCK "+strconv.FormatInt(w.session[0].ID, 10)+" ERROR", ":1")
+		"CLIENT UNBLOCK ERROR": {"BLPOP k 0", func(w *exectest.Waiters, s *command.Session) {
+			exectest.Expect(w.T, w.Bench, s, "CLIENT UNBLOCK "+strconv.FormatInt(w.Sessions[0].ID, 10)+" ERROR", ":1")
 		}, "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n"},
-		"CLIENT KILL": {"BLPOP k 0", func(w *waiters, s *command.Session) {
-			expect(w.t, w.b, s, "CLIENT KILL ID "+strconv.FormatInt(w.session[0].ID, 10), ":1")
+		"CLIENT KILL": {"BLPOP k 0", func(w *exectest.Waiters, s *command.Session) {
+			exectest.Expect(w.T, w.Bench, s, "CLIENT KILL ID "+strconv.FormatInt(w.Sessions[0].ID, 10), ":1")
 		}, ""},
-		"disconnect": {"BLPOP k 0", func(w *waiters, _ *command.Session) { w.session[0].Close() }, ""},
-		"shutdown":   {"BLPOP k 0", func(w *waiters, _ *command.Session) { w.session[0].InterruptWaits() }, ""},
-		"no primary": {"BLPOP k 0", func(w *waiters, _ *command.Session) {
-			w.b.Node.SetReplica(true)
-			w.b.Executor.UnblockIfNotPrimary()
-			w.b.Node.SetReplica(false)
+		"disconnect": {"BLPOP k 0", func(w *exectest.Waiters, _ *command.Session) { w.Sessions[0].Close() }, ""},
+		"shutdown":   {"BLPOP k 0", func(w *exectest.Waiters, _ *command.Session) { w.Sessions[0].InterruptWaits() }, ""},
+		"no primary": {"BLPOP k 0", func(w *exectest.Waiters, _ *command.Session) {
+			w.Bench.Node.SetReplica(true)
+			w.Bench.Executor.UnblockIfNotPrimary()
+			w.Bench.Node.SetReplica(false)
 		}, "-UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)\r\n"},
-		"loading": {"BLPOP k 0", func(w *waiters, _ *command.Session) {
-			w.b.Node.SetLoading(true)
-			w.b.Executor.UnblockIfNotPrimary()
-			w.b.Node.SetLoading(false)
+		"loading": {"BLPOP k 0", func(w *exectest.Waiters, _ *command.Session) {
+			w.Bench.Node.SetLoading(true)
+			w.Bench.Executor.UnblockIfNotPrimary()
+			w.Bench.Node.SetLoading(false)
 		}, "-UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)\r\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) { // fake time: the timeout must not fire before the waiter is seen
 				b := commandtest.NewWith(t, command.All(), command.Limits{}) // no forwarding, or the waiter would be forwarded too
-				w, s := &waiters{t: t, b: b}, b.Session(t, commandtest.AWriteSecret)
-				w.wait(commandtest.AWriteSecret, tt.wait)
-				w.b.Executor.UnblockIfNotPrimary() // has no effect on a primary
+				w, s := &exectest.Waiters{T: t, Bench: b}, b.Session(t, commandtest.AWriteSecret)
+				w.Wait(commandtest.AWriteSecret, tt.wait)
+				w.Bench.Executor.UnblockIfNotPrimary() // has no effect on a primary
 				tt.end(w, s)
-				w.answered(0, tt.want)
-				w.blocked(0)
-				expect(t, w.b, s, "RPUSH k v", ":1", "LLEN k", ":1", "BLPOP k 0", keyed("k", "v"))
+				w.Answered(0, tt.want)
+				w.Blocked(0)
+				exectest.Expect(t, w.Bench, s, "RPUSH k v", ":1", "LLEN k", ":1", "BLPOP k 0", keyed("k", "v"))
 			})
 		})
 	}
@@ -245,40 +179,40 @@ func TestWaitersOfAFailedBatch(t *testing.T) { bubbletest.Run(t, testWaitersOfAF
 
 func testWaitersOfAFailedBatch(t *testing.T) {
 	// If the waiter tries again before Resume, it must be held. Only the hurried session is refused at once.
-	w := &waiters{t: t, b: commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Hour})}
-	s, hurried := w.b.Session(t, commandtest.AWriteSecret), w.b.Session(t, commandtest.AWriteSecret)
+	w := &exectest.Waiters{T: t, Bench: commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Hour})}
+	s, hurried := w.Bench.Session(t, commandtest.AWriteSecret), w.Bench.Session(t, commandtest.AWriteSecret)
 	hurried.InterruptWaits()
-	w.wait(commandtest.AWriteSecret, "BLPOP k 0")
-	w.b.Node.Data.StopWrites(store.Quiesced)
-	expect(t, w.b, hurried, "RPUSH k lost", "-TRYAGAIN")
-	w.b.Node.Data.ResumeAsPrimary()
-	w.blocked(1)
-	expect(t, w.b, s, "RPUSH k v", ":1")
-	w.answered(0, keyed("k", "v"))
+	w.Wait(commandtest.AWriteSecret, "BLPOP k 0")
+	w.Bench.Node.Data.StopWrites(store.Quiesced)
+	exectest.Expect(t, w.Bench, hurried, "RPUSH k lost", "-TRYAGAIN")
+	w.Bench.Node.Data.ResumeAsPrimary()
+	w.Blocked(1)
+	exectest.Expect(t, w.Bench, s, "RPUSH k v", ":1")
+	w.Answered(0, keyed("k", "v"))
 }
 
 // TestWaitersThatTryAgainCountOnce: a batch serves waiters until its replies grow large, and the remaining waiters retry on their own. Each
 // command is still counted once.
 func TestWaitersThatTryAgainCountOnce(t *testing.T) {
-	w := &waiters{t: t, b: commandtest.NewWith(t, command.All(), command.Limits{RunBytes: 1000})}
-	s, value := w.b.Session(t, commandtest.AWriteSecret), strings.Repeat("v", 2000)
+	w := &exectest.Waiters{T: t, Bench: commandtest.NewWith(t, command.All(), command.Limits{RunBytes: 1000})}
+	s, value := w.Bench.Session(t, commandtest.AWriteSecret), strings.Repeat("v", 2000)
 	for range 3 {
-		w.wait(commandtest.AWriteSecret, "BLPOP k 0")
+		w.Wait(commandtest.AWriteSecret, "BLPOP k 0")
 	}
-	expect(t, w.b, s, "RPUSH k "+value+" "+value+" "+value, ":3")
+	exectest.Expect(t, w.Bench, s, "RPUSH k "+value+" "+value+" "+value, ":3")
 	for i := range 3 {
-		w.answered(i, keyed("k", value))
+		w.Answered(i, keyed("k", value))
 	}
-	if got := w.b.Do(t, s, "INFO", "commandstats"); !strings.Contains(got, "cmdstat_blpop:calls=3,") {
+	if got := w.Bench.Do(t, s, "INFO", "commandstats"); !strings.Contains(got, "cmdstat_blpop:calls=3,") {
 		t.Errorf("three commands are counted otherwise: %s", got)
 	}
 }
 
 // TestBlockingOnReplicas checks that a replica refuses blocking writes. They neither block nor are forwarded.
 func TestBlockingOnReplicas(t *testing.T) {
-	w, s := newWaiters(t)
-	w.b.Node.SetReplica(true)
-	expect(t, w.b, s, "BLPOP k 0", "-READONLY ", "BLMOVE k l LEFT LEFT 0", "-READONLY ", "BZMPOP 0 1 k MIN", "-READONLY ")
+	w, s := exectest.NewWaiters(t)
+	w.Bench.Node.SetReplica(true)
+	exectest.Expect(t, w.Bench, s, "BLPOP k 0", "-READONLY ", "BLMOVE k l LEFT LEFT 0", "-READONLY ", "BZMPOP 0 1 k MIN", "-READONLY ")
 }
 
 // TestWaitersLoseNothing moves elements through lists with the blocking list commands, while waits keep timing out. Each element must
@@ -353,16 +287,16 @@ func TestWaitersLoseNothing(t *testing.T) {
 	}
 	wg.Wait()
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "EXISTS a b c", ":0", "DBSIZE", ":0")
+	exectest.Expect(t, b, s, "EXISTS a b c", ":0", "DBSIZE", ":0")
 }
 
 // TestWaitersPassedOver checks that a waiter doesn't miss a push to one of its keys while another batch is trying, without success, to
 // serve it from its other key.
 func TestWaitersPassedOver(t *testing.T) {
-	w, s := newWaiters(t)
+	w, s := exectest.NewWaiters(t)
 	const many = 200
 	for i := range many {
-		w.wait(commandtest.AWriteSecret, "BLPOP a k"+strconv.Itoa(i)+" 0")
+		w.Wait(commandtest.AWriteSecret, "BLPOP a k"+strconv.Itoa(i)+" 0")
 	}
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
@@ -372,16 +306,16 @@ func TestWaitersPassedOver(t *testing.T) {
 			case <-stop:
 				return
 			default:
-				w.b.Pipeline(t, s, []string{"MULTI"}, []string{"RPUSH", "a", "x"}, []string{"DEL", "a"}, []string{"RPUSH", "a", "x"}, []string{"RENAME", "a", "b"}, []string{"EXEC"})
+				w.Bench.Pipeline(t, s, []string{"MULTI"}, []string{"RPUSH", "a", "x"}, []string{"DEL", "a"}, []string{"RPUSH", "a", "x"}, []string{"RENAME", "a", "b"}, []string{"EXEC"})
 			}
 		}
 	})
-	pusher := w.b.Session(t, commandtest.AWriteSecret)
+	pusher := w.Bench.Session(t, commandtest.AWriteSecret)
 	for i := range many {
-		expect(t, w.b, pusher, "RPUSH k"+strconv.Itoa(i)+" v", ":1")
+		exectest.Expect(t, w.Bench, pusher, "RPUSH k"+strconv.Itoa(i)+" v", ":1")
 	}
 	for i := range many {
-		w.answered(i, keyed("k"+strconv.Itoa(i), "v"))
+		w.Answered(i, keyed("k"+strconv.Itoa(i), "v"))
 	}
 	close(stop)
 	wg.Wait()
@@ -389,42 +323,42 @@ func TestWaitersPassedOver(t *testing.T) {
 
 // TestWaiterThatLeaves checks that if a waiter is told to retry and disconnects before it can, the waiters behind it are still served.
 func TestWaiterThatLeaves(t *testing.T) {
-	w, s := newWaiters(t)
-	w.wait(commandtest.AWriteSecret, "BLPOP k 0")
-	w.wait(commandtest.AWriteSecret, "BZPOPMIN k 0")
-	w.wait(commandtest.AWriteSecret, "BLPOP k 0")
-	expect(t, w.b, s, "CLIENT PAUSE 1000000 WRITE", "+OK")
-	w.session[0].Retry()
-	for !w.session[0].Trying() { // the pause holds up the retry
+	w, s := exectest.NewWaiters(t)
+	w.Wait(commandtest.AWriteSecret, "BLPOP k 0")
+	w.Wait(commandtest.AWriteSecret, "BZPOPMIN k 0")
+	w.Wait(commandtest.AWriteSecret, "BLPOP k 0")
+	exectest.Expect(t, w.Bench, s, "CLIENT PAUSE 1000000 WRITE", "+OK")
+	w.Sessions[0].Retry()
+	for !w.Sessions[0].Trying() { // the pause holds up the retry
 		time.Sleep(100 * time.Microsecond)
 	}
-	w.session[0].Close()
-	w.answered(0, "")
-	expect(t, w.b, s, "CLIENT UNPAUSE", "+OK", "RPUSH k v", ":1")
-	w.answered(2, keyed("k", "v"))
-	expect(t, w.b, s, "ZADD k 1 m", ":1")
-	w.answered(1, "*3\r\n$1\r\nk\r\n$1\r\nm\r\n$1\r\n1\r\n")
+	w.Sessions[0].Close()
+	w.Answered(0, "")
+	exectest.Expect(t, w.Bench, s, "CLIENT UNPAUSE", "+OK", "RPUSH k v", ":1")
+	w.Answered(2, keyed("k", "v"))
+	exectest.Expect(t, w.Bench, s, "ZADD k 1 m", ":1")
+	w.Answered(1, "*3\r\n$1\r\nk\r\n$1\r\nm\r\n$1\r\n1\r\n")
 }
 
 // TestWaitersOfARevokedToken checks that waiters are no longer served once their token is revoked, even before their connection is closed.
 func TestWaitersOfARevokedToken(t *testing.T) {
-	w, s := newWaiters(t)
-	w.wait(commandtest.AReadSecret, "XREAD BLOCK 0 STREAMS k $")
-	v := w.b.Node.Views.Current()
-	w.b.InstallView(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{"t-a-ro"}})
-	expect(t, w.b, s, "XADD k 1-1 f v", "$3\r\n1-1")
-	w.blocked(1)
-	w.session[0].Close()
-	w.answered(0, "")
+	w, s := exectest.NewWaiters(t)
+	w.Wait(commandtest.AReadSecret, "XREAD BLOCK 0 STREAMS k $")
+	v := w.Bench.Node.Views.Current()
+	w.Bench.InstallView(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{"t-a-ro"}})
+	exectest.Expect(t, w.Bench, s, "XADD k 1-1 f v", "$3\r\n1-1")
+	w.Blocked(1)
+	w.Sessions[0].Close()
+	w.Answered(0, "")
 }
 
 func TestPauseHoldsExec(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "MULTI", "+OK", "SET k v", queued)
-	expect(t, b, other, "CLIENT PAUSE 1000000 WRITE", "+OK")
+	exectest.Expect(t, b, s, "MULTI", "+OK", "SET k v", exectest.Queued)
+	exectest.Expect(t, b, other, "CLIENT PAUSE 1000000 WRITE", "+OK")
 	reply := begun(t, b, s, "EXEC")
-	expect(t, b, other, "MULTI", "+OK", "GET k", queued, "EXEC", "*1\r\n$-1", "CLIENT UNPAUSE", "+OK")
+	exectest.Expect(t, b, other, "MULTI", "+OK", "GET k", exectest.Queued, "EXEC", "*1\r\n$-1", "CLIENT UNPAUSE", "+OK")
 	if got := <-reply; got != "*1\r\n+OK\r\n" {
 		t.Errorf("EXEC answered %q", got)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
@@ -31,11 +32,11 @@ func TestRetriedPopTakesOneElement(t *testing.T) {
 		b.Node.Data.ResumeAsPrimary()
 		bubbletest.Wait()
 		s := b.Session(t, commandtest.AWriteSecret)
-		expect(t, b, s, "RPUSH l a b", ":2")
+		exectest.Expect(t, b, s, "RPUSH l a b", ":2")
 		if got := <-reply; got != keyed("l", "a") {
 			t.Errorf("the pop has answered %q", got)
 		}
-		expect(t, b, s, "LLEN l", ":1")
+		exectest.Expect(t, b, s, "LLEN l", ":1")
 	})
 }
 
@@ -65,7 +66,7 @@ func TestPopServedWhileItsBatchFails(t *testing.T) {
 		b, group := commandtest.New(t), &doubting{due: func() bool { return true }, over: make(chan struct{})}
 		b.Node.Data.SetCommitWaiter(group)
 		reply := popBeside(t, b)
-		expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1", "LLEN l", ":0")
+		exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1", "LLEN l", ":0")
 		close(group.over)
 		if got := <-reply; got != keyed("l", "a") {
 			t.Errorf("the pop has answered %q", got)
@@ -82,11 +83,11 @@ func TestPopServedByUnconfirmedBatch(t *testing.T) {
 		close(group.over)
 		b.Node.Data.SetCommitWaiter(group)
 		s := b.Session(t, commandtest.AWriteSecret)
-		expect(t, b, s, "RPUSH l a b", "-MAYBE")
+		exectest.Expect(t, b, s, "RPUSH l a b", "-MAYBE")
 		if got := <-reply; got != "" {
 			t.Errorf("the pop has answered %q", got)
 		}
-		expect(t, b, s, "LLEN l", ":1")
+		exectest.Expect(t, b, s, "LLEN l", ":1")
 	})
 }
 
@@ -108,5 +109,19 @@ func TestPopServedByRestartedBatch(t *testing.T) {
 				t.Fatalf("round %d: the pipeline has answered %q, and the pop %q", i, got, popped)
 			}
 		}
+	})
+}
+
+func TestSeriesReadWaitsForAMissingKey(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		w, s := exectest.NewWaiters(t)
+		w.Wait(commandtest.AWriteSecret, "TS.READ k $ BLOCK 0 1")
+		w.Wait(commandtest.AWriteSecret, "TS.READ brief $ BLOCK 0 2")
+		exectest.Expect(t, w.Bench, s, "DEL k", ":0", "FLUSHALL", "+OK")
+		s.Retry()
+		bubbletest.Wait()
+		exectest.Expect(t, w.Bench, s, "TS.ADD k 1 1", ":1", "TS.ADD brief 1 1", ":1", "DEL brief", ":1")
+		w.Answered(0, exectest.SampleRows(1, 1))
+		w.Answered(1, "*0\r\n")
 	})
 }

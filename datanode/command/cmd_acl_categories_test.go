@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/internal/redis/keytype"
 )
@@ -12,7 +13,7 @@ import (
 // ACL CAT lists the categories of Redis 8, in its order, except those of the types that Atoll doesn't have.
 func TestACLCategories(t *testing.T) {
 	var got []string
-	for _, category := range answer(t, newMemoryServer(t, datatype.DefaultLimits), "ACL", "CAT").List {
+	for _, category := range exectest.Answer(t, exectest.NewMemoryServer(t, datatype.DefaultLimits), "ACL", "CAT").List {
 		got = append(got, category.Text)
 	}
 	want := strings.Fields("keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow blocking " +

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 )
 
 // filterClients are the connections "me", "old" and "sub" of one namespace. Another namespace has a twin of each.
@@ -94,18 +95,18 @@ func sameWords(got []string, want string) bool {
 // Where Valkey's errors for ids differ from those of Redis, Atoll has those of Redis.
 func TestClientIDErrors(t *testing.T) {
 	b := commandtest.New(t)
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "CLIENT LIST ID x", "-ERR Invalid client ID", "CLIENT LIST ID 1 x", "-ERR Invalid client ID",
-		"CLIENT LIST ID 0", "$0", "CLIENT LIST ID", badSyntax, "CLIENT KILL ID x", "-ERR client-id should be greater than 0")
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "CLIENT LIST ID x", "-ERR Invalid client ID", "CLIENT LIST ID 1 x", "-ERR Invalid client ID",
+		"CLIENT LIST ID 0", "$0", "CLIENT LIST ID", exectest.BadSyntax, "CLIENT KILL ID x", "-ERR client-id should be greater than 0")
 }
 
 func TestClientFlagsAndReset(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "CLIENT NO-TOUCH on", "+OK", "CLIENT NO-EVICT on", "+OK", "CLIENT CAPA redirect", "+OK")
+	exectest.Expect(t, b, s, "CLIENT NO-TOUCH on", "+OK", "CLIENT NO-EVICT on", "+OK", "CLIENT CAPA redirect", "+OK")
 	if line := b.Do(t, s, "CLIENT", "INFO"); !strings.Contains(line, " flags=eT ") || !strings.Contains(line, " capa=r\n") {
 		t.Errorf("CLIENT INFO answers %q", line)
 	}
-	expect(t, b, s, "RESET", "+RESET", "AUTH "+commandtest.AWriteSecret, "+OK")
+	exectest.Expect(t, b, s, "RESET", "+RESET", "AUTH "+commandtest.AWriteSecret, "+OK")
 	if line := b.Do(t, s, "CLIENT", "INFO"); !strings.Contains(line, " flags=N ") {
 		t.Errorf("after RESET, CLIENT INFO answers %q", line)
 	}

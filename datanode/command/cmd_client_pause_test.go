@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 )
 
 // heldByPause sends all but the last line, pauses writes, and reports whether the last line waits until the pause is over.
@@ -14,14 +15,14 @@ func heldByPause(t *testing.T, b *commandtest.Bench, s *command.Session, lines .
 	t.Helper()
 	pauser := b.Session(t, commandtest.AWriteSecret)
 	b.Pipeline(t, s, lines[:len(lines)-1]...)
-	expect(t, b, pauser, "CLIENT PAUSE 3600000 WRITE", "+OK")
+	exectest.Expect(t, b, pauser, "CLIENT PAUSE 3600000 WRITE", "+OK")
 	done := make(chan string, 1)
 	go func() { done <- b.Do(t, s, lines[len(lines)-1]...) }()
 	for len(done) == 0 && !s.Waiting() {
 		runtime.Gosched()
 	}
 	held := len(done) == 0
-	expect(t, b, pauser, "CLIENT UNPAUSE", "+OK")
+	exectest.Expect(t, b, pauser, "CLIENT UNPAUSE", "+OK")
 	if got := <-done; strings.Contains("\n"+got, "\n-") {
 		t.Errorf("%q answered %q", lines, got)
 	}
@@ -77,7 +78,7 @@ func TestPauseHoldsUnknownScripts(t *testing.T) {
 
 // A paused replica doesn't forward scripts, just as it doesn't forward other writes.
 func TestPauseHoldsForwardedScripts(t *testing.T) {
-	_, replica, _ := pair(t)
+	_, replica, _ := exectest.NewForwardingPair(t)
 	if !heldByPause(t, replica, replica.Session(t, commandtest.AWriteSecret), []string{"EVAL", "return redis.call('set','k',1)", "1", "k"}) {
 		t.Error("the script isn't held")
 	}

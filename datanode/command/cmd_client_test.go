@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -17,14 +18,14 @@ func idOf(s *command.Session) string { return strconv.FormatInt(s.ID, 10) }
 
 // TestUnblockNeedsTheRole: a read-only token can't unblock or kill a client that has a read-write token.
 func TestUnblockNeedsTheRole(t *testing.T) {
-	w, writer := newWaiters(t)
-	w.wait(commandtest.AWriteSecret, "BLPOP k 0")
-	id := idOf(w.session[0])
-	reader, other := w.b.Session(t, commandtest.AReadSecret), w.b.Session(t, commandtest.BWriteSecret)
-	expect(t, w.b, reader, "CLIENT UNBLOCK "+id, ":0", "CLIENT KILL ID "+id, ":0")
-	expect(t, w.b, other, "CLIENT UNBLOCK "+id, ":0", "CLIENT LIST ID "+id, "$0")
-	expect(t, w.b, writer, "CLIENT UNBLOCK "+id+" ERROR", ":1")
-	w.answered(0, "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n")
+	w, writer := exectest.NewWaiters(t)
+	w.Wait(commandtest.AWriteSecret, "BLPOP k 0")
+	id := idOf(w.Sessions[0])
+	reader, other := w.Bench.Session(t, commandtest.AReadSecret), w.Bench.Session(t, commandtest.BWriteSecret)
+	exectest.Expect(t, w.Bench, reader, "CLIENT UNBLOCK "+id, ":0", "CLIENT KILL ID "+id, ":0")
+	exectest.Expect(t, w.Bench, other, "CLIENT UNBLOCK "+id, ":0", "CLIENT LIST ID "+id, "$0")
+	exectest.Expect(t, w.Bench, writer, "CLIENT UNBLOCK "+id+" ERROR", ":1")
+	w.Answered(0, "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n")
 }
 
 // TestClientIDsAreTimestamps: client IDs come from the clock, so they don't reveal how many other clients have connected.
@@ -57,7 +58,7 @@ func TestOpenNamespaceSeesNoTenants(t *testing.T) {
 	open := local(t, b)
 	b.Do(t, open, "PING")
 	monitor := local(t, b)
-	expect(t, b, monitor, "MONITOR", "+OK")
+	exectest.Expect(t, b, monitor, "MONITOR", "+OK")
 	stats := func() string {
 		var kept []string
 		for line := range strings.Lines(b.Do(t, open, "INFO", "clients", "stats")) {
@@ -71,14 +72,14 @@ func TestOpenNamespaceSeesNoTenants(t *testing.T) {
 	if before != "connected_clients:2 total_connections_received:2 total_error_replies:0" {
 		t.Errorf("INFO says %s", before)
 	}
-	expect(t, b, local(t, b), "AUTH "+commandtest.AWriteSecret, "+OK", "SET k v", "+OK")
-	expect(t, b, local(t, b), "HELLO 3 AUTH default "+commandtest.BWriteSecret, "%7")
+	exectest.Expect(t, b, local(t, b), "AUTH "+commandtest.AWriteSecret, "+OK", "SET k v", "+OK")
+	exectest.Expect(t, b, local(t, b), "HELLO 3 AUTH default "+commandtest.BWriteSecret, "%7")
 	wrong := local(t, b)
-	expect(t, b, wrong, "AUTH nonsense", "-WRONGPASS")
+	exectest.Expect(t, b, wrong, "AUTH nonsense", "-WRONGPASS")
 	if after := stats(); after != before {
 		t.Errorf("INFO says %s", after)
 	}
-	expect(t, b, wrong, "PING", "+PONG") // only now does it join the open namespace
+	exectest.Expect(t, b, wrong, "PING", "+PONG") // only now does it join the open namespace
 	if got := b.Do(t, monitor, "ECHO", "end"); strings.Contains(strings.ToLower(got), `"auth"`) || strings.Contains(got, `"SET"`) {
 		t.Errorf("MONITOR shows %q", got)
 	}
@@ -118,7 +119,7 @@ func TestConnectedClients(t *testing.T) {
 func TestClientLine(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "WATCH a b", "+OK")
+	exectest.Expect(t, b, s, "WATCH a b", "+OK")
 	line := b.Do(t, s, "CLIENT", "INFO")
 	var names []string
 	for _, field := range strings.Fields(line)[1:] {
@@ -130,7 +131,7 @@ func TestClientLine(t *testing.T) {
 	if got := strings.Join(names, " "); got != want || !strings.Contains(line, " watch=2 ") {
 		t.Errorf("CLIENT INFO answers %q", line)
 	}
-	expect(t, b, s, "UNWATCH", "+OK", "CLIENT KILL MAXAGE x", "-ERR maxage is not an integer or out of range", "CLIENT KILL MAXAGE 0",
+	exectest.Expect(t, b, s, "UNWATCH", "+OK", "CLIENT KILL MAXAGE x", "-ERR maxage is not an integer or out of range", "CLIENT KILL MAXAGE 0",
 		"-ERR maxage should be greater than 0", "CLIENT KILL MAXAGE 100", ":0")
 	if line = b.Do(t, s, "CLIENT", "INFO"); !strings.Contains(line, " watch=0 ") {
 		t.Errorf("CLIENT INFO answers %q", line)
@@ -139,38 +140,38 @@ func TestClientLine(t *testing.T) {
 
 // TestWaitingClientsAreBlocked: clients that wait for replicas, or for a pause to end, also count as blocked.
 func TestWaitingClientsAreBlocked(t *testing.T) {
-	w, s := newWaiters(t)
-	expect(t, w.b, s, "SET k v", "+OK")
-	w.wait(commandtest.AWriteSecret, "WAIT 1 0")
-	expect(t, w.b, s, "CLIENT PAUSE 1000000 WRITE", "+OK")
-	w.wait(commandtest.AWriteSecret, "SET k w")
-	if got := w.b.Do(t, s, "INFO", "clients"); !strings.Contains(got, "blocked_clients:2\r\n") {
+	w, s := exectest.NewWaiters(t)
+	exectest.Expect(t, w.Bench, s, "SET k v", "+OK")
+	w.Wait(commandtest.AWriteSecret, "WAIT 1 0")
+	exectest.Expect(t, w.Bench, s, "CLIENT PAUSE 1000000 WRITE", "+OK")
+	w.Wait(commandtest.AWriteSecret, "SET k w")
+	if got := w.Bench.Do(t, s, "INFO", "clients"); !strings.Contains(got, "blocked_clients:2\r\n") {
 		t.Errorf("the namespace's INFO says %q", got)
 	}
-	if got := strings.Count(w.b.Do(t, s, "CLIENT", "LIST"), " flags=b "); got != 2 {
+	if got := strings.Count(w.Bench.Do(t, s, "CLIENT", "LIST"), " flags=b "); got != 2 {
 		t.Errorf("%d have the flag", got)
 	}
-	expect(t, w.b, s, "CLIENT UNPAUSE", "+OK")
-	w.answered(1, "+OK\r\n")
-	expect(t, w.b, s, "CLIENT UNBLOCK "+idOf(w.session[0]), ":1")
-	w.answered(0, ":0\r\n")
-	w.blocked(0)
+	exectest.Expect(t, w.Bench, s, "CLIENT UNPAUSE", "+OK")
+	w.Answered(1, "+OK\r\n")
+	exectest.Expect(t, w.Bench, s, "CLIENT UNBLOCK "+idOf(w.Sessions[0]), ":1")
+	w.Answered(0, ":0\r\n")
+	w.Blocked(0)
 }
 
 // TestSlowLogOfWaiting: a blocking command enters the slow log when it is served, and not at all if it is never served.
 func TestSlowLogOfWaiting(t *testing.T) {
-	w, s := newWaiters(t)
-	expect(t, w.b, w.b.Session(t, commandtest.AdminSecret), "CONFIG SET slowlog-log-slower-than 0", "+OK")
-	log := func() string { return strings.ToUpper(w.b.Do(t, s, "SLOWLOG", "GET", "-1")) }
-	w.wait(commandtest.AWriteSecret, "BLPOP k 0")
-	w.wait(commandtest.AWriteSecret, "BRPOP k 0")
+	w, s := exectest.NewWaiters(t)
+	exectest.Expect(t, w.Bench, w.Bench.Session(t, commandtest.AdminSecret), "CONFIG SET slowlog-log-slower-than 0", "+OK")
+	log := func() string { return strings.ToUpper(w.Bench.Do(t, s, "SLOWLOG", "GET", "-1")) }
+	w.Wait(commandtest.AWriteSecret, "BLPOP k 0")
+	w.Wait(commandtest.AWriteSecret, "BRPOP k 0")
 	if got := log(); strings.Contains(got, "POP") {
 		t.Errorf("before anybody is served it has %q", got)
 	}
-	expect(t, w.b, s, "RPUSH k v", ":1")
-	w.answered(0, keyed("k", "v"))
-	expect(t, w.b, s, "CLIENT UNBLOCK "+idOf(w.session[1]), ":1")
-	w.answered(1, "*-1\r\n")
+	exectest.Expect(t, w.Bench, s, "RPUSH k v", ":1")
+	w.Answered(0, keyed("k", "v"))
+	exectest.Expect(t, w.Bench, s, "CLIENT UNBLOCK "+idOf(w.Sessions[1]), ":1")
+	w.Answered(1, "*-1\r\n")
 	if got := log(); strings.Count(got, "BLPOP") != 1 || strings.Contains(got, "BRPOP") {
 		t.Errorf("in the end it has %q", got)
 	}
@@ -194,14 +195,14 @@ func TestPauseKeepsKeys(t *testing.T) {
 		}
 	}
 	for _, s := range []*command.Session{s, other} {
-		expect(t, b, s, "SET k v PX 10", "+OK")
+		exectest.Expect(t, b, s, "SET k v PX 10", "+OK")
 	}
-	expect(t, b, s, "CLIENT PAUSE 1000000000 WRITE", "+OK")
+	exectest.Expect(t, b, s, "CLIENT PAUSE 1000000000 WRITE", "+OK")
 	swept(commandtest.BID)
 	if keys(commandtest.AID) != 1 {
 		t.Error("a key of the paused namespace was deleted")
 	}
-	expect(t, b, s, "GET k", "$-1", "CLIENT UNPAUSE", "+OK")
+	exectest.Expect(t, b, s, "GET k", "$-1", "CLIENT UNPAUSE", "+OK")
 	swept(commandtest.AID)
 }
 

@@ -6,27 +6,28 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 )
 
 // A replica in cluster mode redirects each data command without keys, unless clients address it to one node.
 func TestClusterReplicaRedirectsCommandsWithoutKeys(t *testing.T) {
 	const moved = "-MOVED 0 " + nodeA + "\r\n"
-	perNode := line("dbsize keys randomkey scan flushall flushdb swapdb unflush function import")
+	perNode := exectest.Line("dbsize keys randomkey scan flushall flushdb swapdb unflush function import")
 	c := clusterNode(t, nodeB, 1)
-	for _, l := range leaves() {
-		flags := l.spec.Flags
-		keyless := !l.spec.Keys.MayHaveKeys() || flags&family.FlagScript != 0
-		if !keyless || flags&(family.FlagReadOnly|family.FlagWrite) == 0 || l.spec.Scope != family.ScopeTenant {
+	for _, l := range exectest.Leaves() {
+		flags := l.Spec.Flags
+		keyless := !l.Spec.Keys.MayHaveKeys() || flags&family.FlagScript != 0
+		if !keyless || flags&(family.FlagReadOnly|family.FlagWrite) == 0 || l.Spec.Scope != family.ScopeTenant {
 			continue
 		}
-		args := line(strings.ReplaceAll(l.String(), "|", " "))
-		for !l.spec.ArityOK(len(args)) {
+		args := exectest.Line(strings.ReplaceAll(l.String(), "|", " "))
+		for !l.Spec.ArityOK(len(args)) {
 			args = append(args, "0")
 		}
 		for _, mode := range []string{"READWRITE", "READONLY"} {
 			want := !slices.Contains(perNode, args[0]) && (mode == "READWRITE" || flags&family.FlagWrite != 0)
 			for _, lines := range [][][]string{{{mode}, args}, {{mode}, {"MULTI"}, args, {"EXEC"}}} {
-				if got := c.bench.Pipeline(t, c.session, lines...); strings.Contains(got, moved) != want {
+				if got := c.Bench.Pipeline(t, c.Session, lines...); strings.Contains(got, moved) != want {
 					t.Errorf("%q: got %q, want a redirection: %t", lines, got, want)
 				}
 			}

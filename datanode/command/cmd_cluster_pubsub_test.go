@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/feature"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -18,7 +19,7 @@ func clusterSubscriber(t *testing.T, b *commandtest.Bench, lines ...string) (s *
 	s = b.Registry.Open(command.Peer{Remote: "192.0.2.1:1"}, 0, time.Now(), func() { ended = true })
 	t.Cleanup(func() { b.Registry.Remove(s) })
 	s.AllowHandoff()
-	expect(t, b, s, "AUTH "+commandtest.AWriteSecret, "+OK")
+	exectest.Expect(t, b, s, "AUTH "+commandtest.AWriteSecret, "+OK")
 	for _, line := range lines {
 		if got := b.Do(t, s, strings.Fields(line)...); got[0] == '-' {
 			t.Fatalf("%s: %q", line, got)
@@ -29,8 +30,8 @@ func clusterSubscriber(t *testing.T, b *commandtest.Bench, lines ...string) (s *
 
 func TestClusterModeChannelsOutsideShard(t *testing.T) {
 	c, relayed := clusterNode(t, nodeA, 2), 0
-	c.bench.Node.OnPublish = func(*command.Message) { relayed++ }
-	s, _ := clusterSubscriber(t, c.bench, "SUBSCRIBE news", "PSUBSCRIBE n*")
+	c.Bench.Node.OnPublish = func(*command.Message) { relayed++ }
+	s, _ := clusterSubscriber(t, c.Bench, "SUBSCRIBE news", "PSUBSCRIBE n*")
 	converse(t, c, otherPrimary, [][2]string{
 		{"PUBLISH news one", "(integer) 2"}, {"MPUBLISH news a b", "(integer) 4"}, {"PUBSUB CHANNELS", "array of 1\n  \"news\""},
 		{"MULTI", "OK"}, {"PUBLISH news two", "QUEUED"}, {"EXEC", "array of 1\n  (integer) 2"},
@@ -42,9 +43,9 @@ func TestClusterModeChannelsOutsideShard(t *testing.T) {
 
 // Nodes of an earlier release relay nothing to other groups, so a subscriber there would hear nothing.
 func TestClusterModeChannelsNeedTheFormatVersion(t *testing.T) {
-	c, f := clusterNode(t, nodeA, 2), inClusterMode(withSecondGroup(groupOf(102, nodeA, nodeA, nodeB), 2))
+	c, f := clusterNode(t, nodeA, 2), inClusterMode(withSecondGroup(exectest.GroupOf(102, nodeA, nodeA, nodeB), 2))
 	f.Cluster.FormatVersion = feature.ClusterPubSub.Format() - 1
-	c.bench.InstallView(t, f)
+	c.Bench.InstallView(t, f)
 	const moved = "(error) MOVED 0 " + nodeA
 	converse(t, c, otherPrimary, [][2]string{{"SUBSCRIBE news", moved}, {"PUBLISH news m", moved}, {"PUBSUB NUMPAT", "(integer) 0"}})
 }
@@ -65,9 +66,9 @@ func TestClusterModeSubscribersAtAChange(t *testing.T) {
 		{"the mode ends in the owner", 1, 1, false, []string{"SUBSCRIBE news"}, false},
 		{"the mode ends in another group", 2, 2, false, []string{"SUBSCRIBE news"}, true},
 	} {
-		b := clusterNode(t, nodeA, tt.before).bench
+		b := clusterNode(t, nodeA, tt.before).Bench
 		s, closed := clusterSubscriber(t, b, tt.lines...)
-		f := withSecondGroup(groupOf(102, nodeA, nodeA, nodeB), tt.after)
+		f := withSecondGroup(exectest.GroupOf(102, nodeA, nodeA, nodeB), tt.after)
 		if f.Namespaces[1].ClusterMode = tt.clusterMode; tt.before != tt.after {
 			f.Namespaces[1].Placement = &atollpb.Placement{Owner: tt.after, PlacedBy: 102}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -39,14 +40,14 @@ func inClusterMode(f *atollpb.ViewFrame) *atollpb.ViewFrame {
 }
 
 // clusterNode returns a client of namespace a in cluster mode, on the node self of a group whose primary is nodeA.
-func clusterNode(t *testing.T, self string, owner uint32) *memoryServer {
+func clusterNode(t *testing.T, self string, owner uint32) *exectest.MemoryServer {
 	t.Helper()
 	b := commandtest.New(t)
-	f := inClusterMode(withSecondGroup(groupOf(101, self, nodeA, nodeB), owner))
+	f := inClusterMode(withSecondGroup(exectest.GroupOf(101, self, nodeA, nodeB), owner))
 	f.Groups[0].InSync = f.Groups[0].Replicas
 	b.InstallView(t, f)
 	b.Node.SetReplica(self != nodeA)
-	return &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}
+	return &exectest.MemoryServer{TB: t, Bench: b, Session: b.Session(t, commandtest.AWriteSecret)}
 }
 
 // onClusterPrimary and onClusterReplica are commands with Redis' replies. TestClusterModeAsRedis checks that they are.
@@ -113,7 +114,7 @@ func TestClusterMode(t *testing.T) {
 	converse(t, clusterNode(t, nodeA, 1), nodeA, onClusterPrimary)
 	c := clusterNode(t, nodeB, 1)
 	converse(t, c, nodeA, onClusterReplica)
-	if got := c.bench.Pipeline(t, c.session, []string{"READONLY"}, []string{"GET", "a"}); got != "+OK\r\n$-1\r\n" {
+	if got := c.Bench.Pipeline(t, c.Session, []string{"READONLY"}, []string{"GET", "a"}); got != "+OK\r\n$-1\r\n" {
 		t.Errorf("READONLY and GET in one pipeline: %q", got)
 	}
 	// Outside cluster mode, a replica forwards these.
@@ -132,7 +133,7 @@ func TestClusterModeAsRedis(t *testing.T) {
 			"--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1")(), port, bus
 	}
 	await := func(c compare.Conn, want string, words ...string) {
-		for until := time.Now().Add(time.Minute); !strings.Contains(answer(t, c, words...).String(), want); time.Sleep(20 * time.Millisecond) {
+		for until := time.Now().Add(time.Minute); !strings.Contains(exectest.Answer(t, c, words...).String(), want); time.Sleep(20 * time.Millisecond) {
 			if time.Now().After(until) {
 				t.Fatalf("%v never had %q", words, want)
 			}
@@ -142,7 +143,7 @@ func TestClusterModeAsRedis(t *testing.T) {
 	replica, _, _ := start()
 	same(t, primary, "CLUSTER ADDSLOTSRANGE 0 16383", "OK")
 	same(t, replica, "CLUSTER MEET 127.0.0.1 "+port+" "+bus, "OK")
-	await(replica, "OK", "CLUSTER", "REPLICATE", answer(t, primary, "CLUSTER", "MYID").Text)
+	await(replica, "OK", "CLUSTER", "REPLICATE", exectest.Answer(t, primary, "CLUSTER", "MYID").Text)
 	await(replica, "master_link_status:up", "INFO")
 	await(replica, "cluster_state:ok", "CLUSTER", "INFO")
 	await(primary, "cluster_state:ok", "CLUSTER", "INFO")
@@ -155,15 +156,15 @@ func TestClusterModeAsRedis(t *testing.T) {
 		for i := range key {
 			key[i] = [...]byte{'{', '}', byte(rand.Uint32()), byte(rand.Uint32())}[rand.IntN(4)]
 		}
-		if want, got := answer(t, primary, "CLUSTER", "KEYSLOT", string(key)), answer(t, atoll, "CLUSTER", "KEYSLOT", string(key)); got.Text != want.Text {
+		if want, got := exectest.Answer(t, primary, "CLUSTER", "KEYSLOT", string(key)), exectest.Answer(t, atoll, "CLUSTER", "KEYSLOT", string(key)); got.Text != want.Text {
 			t.Fatalf("the slot of %q is %v, want %v", key, got, want)
 		}
 	}
-	await(primary, answer(t, replica, "CLUSTER", "MYID").Text, "CLUSTER", "SLOTS")
+	await(primary, exectest.Answer(t, replica, "CLUSTER", "MYID").Text, "CLUSTER", "SLOTS")
 	await(primary, `"replica"`, "CLUSTER", "SHARDS")
 	values := regexp.MustCompile(`[0-9a-f]{40}|[0-9.]+|loading|online`)
 	for _, line := range []string{"CLUSTER SLOTS", "CLUSTER SHARDS", "HELLO 3", "CLUSTER SLOTS", "CLUSTER SHARDS"} {
-		want, got := answer(t, primary, strings.Fields(line)...).String(), answer(t, atoll, strings.Fields(line)...).String()
+		want, got := exectest.Answer(t, primary, strings.Fields(line)...).String(), exectest.Answer(t, atoll, strings.Fields(line)...).String()
 		if values.ReplaceAllString(got, "_") != values.ReplaceAllString(want, "_") {
 			t.Errorf("%s: got\n%s\nwant the form of\n%s", line, got, want)
 		}
@@ -172,7 +173,7 @@ func TestClusterModeAsRedis(t *testing.T) {
 
 func TestClusterModeWhileLoading(t *testing.T) {
 	c := clusterNode(t, nodeA, 1)
-	c.bench.Node.SetLoading(true)
+	c.Bench.Node.SetLoading(true)
 	converse(t, c, nodeA, [][2]string{{"MULTI", "OK"}, {"GET a", "(error) LOADING Atoll is loading the dataset in memory"}, {"DISCARD", "OK"}})
 }
 
@@ -183,7 +184,7 @@ func TestClusterModeIsPerNamespace(t *testing.T) {
 	f.Namespaces[0].ClusterMode = true
 	b.InstallView(t, f)
 	for _, secret := range []string{commandtest.BWriteSecret, commandtest.AdminSecret} {
-		c := &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}
+		c := &exectest.MemoryServer{TB: t, Bench: b, Session: b.Session(t, commandtest.AWriteSecret)}
 		converse(t, c, nodeA, [][2]string{
 			{"AUTH " + secret, "OK"}, {"MSET a 1 b 2", "OK"}, {"SELECT 1", "OK"},
 			{"CLUSTER SLOTS", "(error) ERR This instance has cluster support disabled"},
@@ -200,8 +201,8 @@ func TestClusterNodes(t *testing.T) {
 			"ID 10.0.0.1:6379@0 myself,slave,fail - 0 0 1 connected\n",
 	} {
 		c := clusterNode(t, nodeA, owner)
-		got := answer(t, c, "CLUSTER", "NODES").Text
-		if ids.ReplaceAllString(got, "ID") != want || !strings.Contains(got, answer(t, c, "CLUSTER", "MYID").Text+" "+nodeA) {
+		got := exectest.Answer(t, c, "CLUSTER", "NODES").Text
+		if ids.ReplaceAllString(got, "ID") != want || !strings.Contains(got, exectest.Answer(t, c, "CLUSTER", "MYID").Text+" "+nodeA) {
 			t.Errorf("with the owner %d:\n%s", owner, got)
 		}
 	}
@@ -219,7 +220,7 @@ func TestClusterModeOutsideShard(t *testing.T) {
 		{"SCRIPT LOAD return(1)", `"930269f31393d0be681588b6ab08dccee7d6bb67"`}, {"SCRIPT FLUSH", "OK"},
 		{"ROLE", "array of 5\n  \"slave\"\n  \"10.0.2.1\"\n  (integer) 6379\n  \"connect\"\n  (integer) -1"},
 	})
-	for _, info := range answer(t, c, "COMMAND").List {
+	for _, info := range exectest.Answer(t, c, "COMMAND").List {
 		flags, words := info.List[2].String(), []string{info.List[0].Text}
 		if !strings.Contains(flags, "write") && !strings.Contains(flags, "readonly") {
 			continue
@@ -229,13 +230,13 @@ func TestClusterModeOutsideShard(t *testing.T) {
 		for len(words) < max(arity, -arity) {
 			words = append(words, "1")
 		}
-		if got := answer(t, c, words...).Text; !strings.HasPrefix(got, "MOVED ") && !strings.HasPrefix(got, "NOPERM") && !strings.Contains(got, "admin") {
+		if got := exectest.Answer(t, c, words...).Text; !strings.HasPrefix(got, "MOVED ") && !strings.HasPrefix(got, "NOPERM") && !strings.Contains(got, "admin") {
 			t.Errorf("%v: %s", words, got)
 		}
 	}
 	replica := clusterNode(t, nodeB, 2)
 	for _, line := range []string{"INFO everything", "ROLE", "CLUSTER NODES", "CLUSTER SLOTS", "CLUSTER SHARDS", "SENTINEL SENTINELS x"} {
-		if got := answer(t, replica, strings.Fields(line)...).String(); strings.Contains(got, "10.0.0.1") || !strings.Contains(got, "10.0.2.1") {
+		if got := exectest.Answer(t, replica, strings.Fields(line)...).String(); strings.Contains(got, "10.0.0.1") || !strings.Contains(got, "10.0.2.1") {
 			t.Errorf("%s:\n%s", line, got)
 		}
 	}
@@ -246,9 +247,9 @@ func TestClusterModeTransactionAcrossMove(t *testing.T) {
 	for first, want := range map[string]string{"SET a 1": "15495", "WATCH a": "0"} {
 		c := clusterNode(t, nodeA, 1)
 		for _, line := range map[bool][]string{true: {first, "MULTI"}, false: {"MULTI", first}}[first == "WATCH a"] {
-			answer(t, c, strings.Fields(line)...)
+			exectest.Answer(t, c, strings.Fields(line)...)
 		}
-		c.bench.InstallView(t, inClusterMode(withSecondGroup(groupOf(102, nodeA, nodeA, nodeB), 2)))
+		c.Bench.InstallView(t, inClusterMode(withSecondGroup(exectest.GroupOf(102, nodeA, nodeA, nodeB), 2)))
 		same(t, c, "EXEC", "(error) MOVED "+want+" "+otherPrimary)
 		same(t, c, "DISCARD", "(error) ERR DISCARD without MULTI")
 	}
@@ -257,14 +258,14 @@ func TestClusterModeTransactionAcrossMove(t *testing.T) {
 // TestClusterModeTrackingAcrossMove checks that a move empties a client's cache once, and leaves its connection open.
 func TestClusterModeTrackingAcrossMove(t *testing.T) {
 	c := clusterNode(t, nodeA, 1)
-	answer(t, c, "HELLO", "3")
+	exectest.Answer(t, c, "HELLO", "3")
 	converse(t, c, nodeA, [][2]string{{"CLIENT TRACKING ON", "OK"}, {"GET a", "(nil)"}})
-	f := inClusterMode(withSecondGroup(groupOf(102, nodeA, nodeA, nodeB), 2))
+	f := inClusterMode(withSecondGroup(exectest.GroupOf(102, nodeA, nodeA, nodeB), 2))
 	f.Namespaces[1].Placement.PlacedBy = 102
-	v := c.bench.InstallView(t, f)
+	v := c.Bench.InstallView(t, f)
 	for _, want := range []string{">2 $10 invalidate _", ""} {
-		c.bench.Executor.HandleNamespaceMoves(v, nil, true)
-		if got := heard(c.session); got != want {
+		c.Bench.Executor.HandleNamespaceMoves(v, nil, true)
+		if got := heard(c.Session); got != want {
 			t.Errorf("the client is told %q, want %q", got, want)
 		}
 	}
@@ -276,14 +277,14 @@ func TestClusterModeTrackingAcrossMove(t *testing.T) {
 func TestClusterModeHoldsRedirect(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := clusterNode(t, nodeA, 2)
-		f := inClusterMode(withSecondGroup(groupOf(102, nodeA, nodeA, nodeB), 2))
+		f := inClusterMode(withSecondGroup(exectest.GroupOf(102, nodeA, nodeA, nodeB), 2))
 		f.Namespaces[1].Placement.Move = &atollpb.Move{Id: 102, Target: 1}
-		c.bench.InstallView(t, f)
+		c.Bench.InstallView(t, f)
 		same(t, c, "GET a", "(error) MOVED 15495 "+otherPrimary)
 		reply := make(chan string)
-		go func() { reply <- c.bench.Do(t, c.session, "GET", "a") }()
+		go func() { reply <- c.Bench.Do(t, c.Session, "GET", "a") }()
 		bubbletest.Wait()
-		c.bench.InstallView(t, inClusterMode(withSecondGroup(groupOf(103, nodeA, nodeA, nodeB), 1)))
+		c.Bench.InstallView(t, inClusterMode(withSecondGroup(exectest.GroupOf(103, nodeA, nodeA, nodeB), 1)))
 		if got := <-reply; got != "$-1\r\n" {
 			t.Errorf("GET: %q", got)
 		}

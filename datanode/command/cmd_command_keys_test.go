@@ -6,13 +6,14 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
 // TestKeySpecifications compares the key positions and key specifications in COMMAND INFO with those of redis-server.
 func TestKeySpecifications(t *testing.T) {
-	redis, m := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
-	everyCommand(t, redis, m, func(name string, want, got []compare.Value) {
+	redis, m := compare.Redis(t)(), exectest.NewMemoryServer(t, datatype.DefaultLimits)
+	exectest.EveryCommand(t, redis, m, func(name string, want, got []compare.Value) {
 		if name == "ts.deleterule" { // It checks the access to its destination itself, which may be in another slot.
 			want[4], want[8].List = want[3], want[8].List[:1]
 		}
@@ -50,15 +51,6 @@ func useAtollKeyFlags(name string, index int, flags *compare.Value) {
 	}
 }
 
-func answer(t *testing.T, c compare.Conn, words ...string) compare.Value {
-	t.Helper()
-	got, err := c.Do(words)
-	if err != nil {
-		t.Fatalf("%q: %v", words, err)
-	}
-	return got[0]
-}
-
 // withoutNotes removes the "notes" field from key specifications.
 func withoutNotes(v compare.Value) compare.Value {
 	v.List = slices.Clone(v.List)
@@ -72,7 +64,7 @@ func withoutNotes(v compare.Value) compare.Value {
 }
 
 func TestKeysOfCalls(t *testing.T) {
-	redis, m := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
+	redis, m := compare.Redis(t)(), exectest.NewMemoryServer(t, datatype.DefaultLimits)
 	for _, line := range []string{
 		"GET k", "SET k v", "SET k v GET", "SET k v PX 5 get", "SET k", "NOSUCH k", "PING a", "SUBSCRIBE a", "SPUBLISH a b", "DEL a b", "MSET a 1 b 2", "BITFIELD k GET u8 0",
 		"BITFIELD k GET u8 0 SET u8 0 1", "SORT k BY w STORE d", "SORT k BY x_* GET y_*", "SORT k STORE a STORE b", "GEORADIUS g 1 2 3 km", "GEORADIUS g 1 2 3 km STORE d STOREDIST e",
@@ -82,7 +74,7 @@ func TestKeysOfCalls(t *testing.T) {
 	} {
 		for _, sub := range []string{"GETKEYS", "GETKEYSANDFLAGS"} {
 			words := append([]string{"COMMAND", sub}, strings.Fields(line)...)
-			if a, b := answer(t, redis, words...), answer(t, m, words...); a.String() != b.String() {
+			if a, b := exectest.Answer(t, redis, words...), exectest.Answer(t, m, words...); a.String() != b.String() {
 				t.Errorf("%s %s: redis-server says\n%s\nand Atoll\n%s", sub, line, a, b)
 			}
 		}
@@ -91,6 +83,6 @@ func TestKeysOfCalls(t *testing.T) {
 
 // As in Redis, a write-only token can fill a t-digest. Unlike there, it can't read it, and a read-only one can't change it.
 func TestTDigestKeyAccess(t *testing.T) {
-	b, s, _ := withRules(t, "%W~w %R~r")
-	expect(t, b, s, "TDIGEST.CREATE w", "+OK", "TDIGEST.ADD w 1", "+OK", "TDIGEST.RESET w", "+OK", "TDIGEST.MAX w", deniedKey, "TDIGEST.RESET r", deniedKey)
+	b, s, _ := exectest.WithRules(t, "%W~w %R~r")
+	exectest.Expect(t, b, s, "TDIGEST.CREATE w", "+OK", "TDIGEST.ADD w 1", "+OK", "TDIGEST.RESET w", "+OK", "TDIGEST.MAX w", exectest.DeniedKey, "TDIGEST.RESET r", exectest.DeniedKey)
 }

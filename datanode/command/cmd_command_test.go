@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
@@ -33,14 +34,14 @@ func docs(t *testing.T, c compare.Conn) map[string]map[string]compare.Value {
 			add(all[name]["subcommands"])
 		}
 	}
-	add(answer(t, c, "COMMAND", "DOCS"))
+	add(exectest.Answer(t, c, "COMMAND", "DOCS"))
 	return all
 }
 
 // TestCommandDocs checks that COMMAND DOCS reports the same version and group as redis-server, and that the summaries aren't copied from
 // it.
 func TestCommandDocs(t *testing.T) {
-	redis, m := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
+	redis, m := compare.Redis(t)(), exectest.NewMemoryServer(t, datatype.DefaultLimits)
 	want, compared := docs(t, redis), 0
 	letters := regexp.MustCompile(`[^a-z0-9 ]`)
 	plain := func(v compare.Value) string { return letters.ReplaceAllString(strings.ToLower(v.Text), "") }
@@ -106,7 +107,7 @@ func shownArguments(list compare.Value, between string) string {
 
 // TestArguments compares the argument hints that redis-cli would show for Atoll and for redis-server.
 func TestArguments(t *testing.T) {
-	redis, m := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
+	redis, m := compare.Redis(t)(), exectest.NewMemoryServer(t, datatype.DefaultLimits)
 	want, compared := docs(t, redis), 0
 	sameNames := strings.NewReplacer("groupname", "group", "consumername", "consumer", "connection-name", "name", "clientname", "name",
 		"command-name", "command", "categoryname", "category") // Redis uses both names of each pair
@@ -136,40 +137,15 @@ func TestArguments(t *testing.T) {
 	}
 }
 
-// everyCommand yields the COMMAND INFO of redis-server and of Atoll for each command and subcommand that both have.
-func everyCommand(t *testing.T, redis, atoll compare.Conn, yield func(name string, want, got []compare.Value)) {
-	t.Helper()
-	compared := 0
-	var look func(compare.Value)
-	look = func(want compare.Value) {
-		name := want.List[0].Text
-		got := answer(t, atoll, "COMMAND", "INFO", name).List[0]
-		if got.Kind == '_' {
-			return // Atoll doesn't have the command
-		}
-		compared++
-		yield(name, want.List, got.List)
-		for _, sub := range want.List[9].List {
-			look(sub)
-		}
-	}
-	for _, c := range answer(t, redis, "COMMAND").List {
-		look(c)
-	}
-	if compared < 250 {
-		t.Errorf("%d commands were compared", compared)
-	}
-}
-
 // TestCommandInfo compares flags, ACL categories and tips with those of redis-server.
 func TestCommandInfo(t *testing.T) {
-	redis, m := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
+	redis, m := compare.Redis(t)(), exectest.NewMemoryServer(t, datatype.DefaultLimits)
 	refusedInMulti := []string{"config|set"} // it is sent to the metadata leader
-	everyCommand(t, redis, m, func(name string, want, got []compare.Value) {
+	exectest.EveryCommand(t, redis, m, func(name string, want, got []compare.Value) {
 		for i, what := range map[int]string{2: "flags", 6: "categories", 7: "tips"} {
 			a, b := want[i], got[i]
 			add := func(s string) { a.List = append(slices.Clone(a.List), compare.Value{Kind: '+', Text: s}) }
-			if i == 2 && slices.Contains(scriptableSince72, name) {
+			if i == 2 && slices.Contains(exectest.ScriptableSince72, name) {
 				a.List = slices.DeleteFunc(slices.Clone(a.List), func(v compare.Value) bool { return v.Text == "noscript" })
 			}
 			switch {
@@ -185,8 +161,8 @@ func TestCommandInfo(t *testing.T) {
 			}
 		}
 	})
-	for _, category := range answer(t, redis, "ACL", "CAT").List {
-		if category.Text != "scripting" && len(answer(t, m, "ACL", "CAT", category.Text).List) == 0 {
+	for _, category := range exectest.Answer(t, redis, "ACL", "CAT").List {
+		if category.Text != "scripting" && len(exectest.Answer(t, m, "ACL", "CAT", category.Text).List) == 0 {
 			t.Errorf("no command is of %s", category.Text)
 		}
 	}
@@ -194,9 +170,9 @@ func TestCommandInfo(t *testing.T) {
 
 // TestWhatIsQueued sends every command after MULTI. redis-server and Atoll must queue and refuse the same commands.
 func TestWhatIsQueued(t *testing.T) {
-	redis, m := compare.Redis(t)(), &memoryServer{tb: t, bench: commandtest.New(t)}
-	m.session = m.bench.Session(t, commandtest.AdminSecret)
-	everyCommand(t, redis, m, func(name string, want, _ []compare.Value) {
+	redis, m := compare.Redis(t)(), &exectest.MemoryServer{TB: t, Bench: commandtest.New(t)}
+	m.Session = m.Bench.Session(t, commandtest.AdminSecret)
+	exectest.EveryCommand(t, redis, m, func(name string, want, _ []compare.Value) {
 		switch name {
 		case "multi", "exec", "discard", "watch", "quit", "reset": // never queued
 			return
@@ -208,24 +184,24 @@ func TestWhatIsQueued(t *testing.T) {
 		for len(words) < max(arity, -arity) {
 			words = append(words, "1")
 		}
-		answer(t, redis, "MULTI")
-		answer(t, m, "MULTI")
-		if a, b := answer(t, redis, words...), answer(t, m, words...); a.String() != b.String() {
+		exectest.Answer(t, redis, "MULTI")
+		exectest.Answer(t, m, "MULTI")
+		if a, b := exectest.Answer(t, redis, words...), exectest.Answer(t, m, words...); a.String() != b.String() {
 			t.Errorf("%q behind MULTI: redis-server answers %v and Atoll %v", words, a, b)
 		}
-		answer(t, redis, "DISCARD")
-		answer(t, m, "DISCARD")
+		exectest.Answer(t, redis, "DISCARD")
+		exectest.Answer(t, m, "DISCARD")
 	})
 }
 
 // TestHelp checks that the HELP of every container command lists its subcommands.
 func TestHelp(t *testing.T) {
-	m := newMemoryServer(t, datatype.DefaultLimits)
+	m := exectest.NewMemoryServer(t, datatype.DefaultLimits)
 	for _, s := range command.All() {
 		if len(s.Subs) == 0 || s.Name == "debug" {
 			continue
 		}
-		help := answer(t, m, s.Name, "HELP")
+		help := exectest.Answer(t, m, s.Name, "HELP")
 		if len(help.List) != 1+2*len(s.Subs) {
 			t.Errorf("%s HELP: %v", s.Name, help)
 			continue

@@ -6,9 +6,8 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/internal/testkit/sizetest"
-	"pgregory.net/rapid"
 )
 
 var unequalLimits = datatype.Limits{
@@ -18,7 +17,7 @@ var unequalLimits = datatype.Limits{
 
 // TestPackedSettings: the member limit that CONFIG GET reports for a type is the point at which its encoding changes, as in Redis.
 func TestPackedSettings(t *testing.T) {
-	redis, atoll := compare.Redis(t)(), newMemoryServer(t, unequalLimits)
+	redis, atoll := compare.Redis(t)(), exectest.NewMemoryServer(t, unequalLimits)
 	for _, of := range []struct {
 		setting, old string
 		most         int
@@ -31,11 +30,11 @@ func TestPackedSettings(t *testing.T) {
 		{"zset-max-listpack-entries", "zset-max-ziplist-entries", 8, []string{"ZADD", "z"}, true},
 	} {
 		for _, name := range []string{of.setting, of.old} {
-			if got := ask(t, atoll, "CONFIG", "GET", name); len(got.List) != 2 || got.List[0].Text != name || got.List[1].Text != strconv.Itoa(of.most) {
+			if got := exectest.Ask(t, atoll, "CONFIG", "GET", name); len(got.List) != 2 || got.List[0].Text != name || got.List[1].Text != strconv.Itoa(of.most) {
 				t.Errorf("CONFIG GET %s answered %v", name, got)
 			}
 		}
-		ask(t, redis, "CONFIG", "SET", of.setting, strconv.Itoa(of.most))
+		exectest.Ask(t, redis, "CONFIG", "SET", of.setting, strconv.Itoa(of.most))
 		first := ""
 		for i := 1; i <= of.most+1; i++ {
 			words := append(of.add[:len(of.add):len(of.add)], strconv.Itoa(i))
@@ -44,16 +43,16 @@ func TestPackedSettings(t *testing.T) {
 			} else if of.add[0] == "ZADD" {
 				words = append(words, "m"+words[2])
 			}
-			ask(t, atoll, words...)
-			ask(t, redis, words...)
-			form := ask(t, atoll, "OBJECT", "ENCODING", of.add[1])
+			exectest.Ask(t, atoll, words...)
+			exectest.Ask(t, redis, words...)
+			form := exectest.Ask(t, atoll, "OBJECT", "ENCODING", of.add[1])
 			if i == 1 {
 				first = form.Text
 			}
 			if (form.Text == first) != (i <= of.most) {
 				t.Errorf("%s with %d members is a %s", of.add[1], i, form.Text)
 			}
-			if want := ask(t, redis, "OBJECT", "ENCODING", of.add[1]); of.theirs && want.Text != form.Text {
+			if want := exectest.Ask(t, redis, "OBJECT", "ENCODING", of.add[1]); of.theirs && want.Text != form.Text {
 				t.Errorf("%s with %d members is a %s, in Redis a %s", of.add[1], i, form.Text, want.Text)
 			}
 		}
@@ -62,7 +61,7 @@ func TestPackedSettings(t *testing.T) {
 
 // TestPackedSizes is like TestPackedSettings for the byte limit. Redis applies it to each member, Atoll to all members together.
 func TestPackedSizes(t *testing.T) {
-	redis, atoll := compare.Redis(t)(), newMemoryServer(t, unequalLimits)
+	redis, atoll := compare.Redis(t)(), exectest.NewMemoryServer(t, unequalLimits)
 	for _, of := range []struct {
 		settings []string
 		most     int
@@ -74,47 +73,24 @@ func TestPackedSizes(t *testing.T) {
 		{[]string{"zset-max-listpack-value", "zset-max-ziplist-value"}, 400, []string{"ZADD", "z", "1"}},
 	} {
 		for _, name := range of.settings {
-			if got := ask(t, atoll, "CONFIG", "GET", name); len(got.List) != 2 || got.List[0].Text != name || got.List[1].Text != strconv.Itoa(of.most) {
+			if got := exectest.Ask(t, atoll, "CONFIG", "GET", name); len(got.List) != 2 || got.List[0].Text != name || got.List[1].Text != strconv.Itoa(of.most) {
 				t.Errorf("CONFIG GET %s answered %v", name, got)
 			}
 		}
 		theirs := len(of.settings) == 2
 		if theirs {
-			ask(t, redis, "CONFIG", "SET", of.settings[0], strconv.Itoa(of.most))
+			exectest.Ask(t, redis, "CONFIG", "SET", of.settings[0], strconv.Itoa(of.most))
 		}
 		for _, size := range []int{of.most - 20, of.most + 1} {
 			words := append(of.add[:len(of.add):len(of.add)], strings.Repeat("m", size))
-			ask(t, atoll, words...)
-			got := ask(t, atoll, "OBJECT", "ENCODING", of.add[1]).Text
+			exectest.Ask(t, atoll, words...)
+			got := exectest.Ask(t, atoll, "OBJECT", "ENCODING", of.add[1]).Text
 			if (got == "listpack") != (size <= of.most) {
 				t.Errorf("%s with a member of %d bytes is a %s", of.add[1], size, got)
 			}
-			if ask(t, redis, words...); theirs && ask(t, redis, "OBJECT", "ENCODING", of.add[1]).Text != got {
+			if exectest.Ask(t, redis, words...); theirs && exectest.Ask(t, redis, "OBJECT", "ENCODING", of.add[1]).Text != got {
 				t.Errorf("%s with a member of %d bytes is a %s, and not in Redis", of.add[1], size, got)
 			}
 		}
-	}
-}
-
-// TestOracleOfOtherLimits changes the limits of the packed encodings between pipelines, as restarts with different settings would. The
-// replies must not be affected.
-func TestOracleOfOtherLimits(t *testing.T) {
-	sizetest.MediumOrLong(t)
-	dial := compare.Redis(t, oneNode...)
-	setChecks(t, 1, len(families))
-	for _, f := range families {
-		t.Run(f.name, func(t *testing.T) {
-			o := &oracle{redis: dial(), atoll: newMemoryServer(t, datatype.DefaultLimits), proto: 2}
-			o.atollOnly = func(t *rapid.T) [][]string {
-				limit := func(kind string) datatype.Limit {
-					return datatype.Limit{
-						Members: rapid.SampledFrom([]int{1, 2, 4, 8, 128}).Draw(t, kind), Bytes: rapid.SampledFrom([]int{40, 90, 2 << 10}).Draw(t, kind+" size"),
-					}
-				}
-				o.atoll.bench.Env.Data.Limits = datatype.Limits{Hash: limit("hash"), List: limit("list"), Set: limit("set"), ZSet: limit("zset")}
-				return nil
-			}
-			rapid.Check(t, func(t *rapid.T) { o.check(t, f.gen) })
-		})
 	}
 }

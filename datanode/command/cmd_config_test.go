@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -18,7 +19,7 @@ func TestAppendFsyncFollowsDurability(t *testing.T) {
 		atollpb.Durability_DURABILITY_REPLICATED: "everysec",
 		atollpb.Durability_DURABILITY_DURABLE:    "always",
 	} {
-		settle(t, b, func(a *atollpb.Namespace) { a.Durability = durability })
-		expect(t, b, s, "CONFIG GET appendfsync", fmt.Sprintf("*2\r\n$11\r\nappendfsync\r\n$%d\r\n%s", len(want), want))
+		exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Durability = durability })
+		exectest.Expect(t, b, s, "CONFIG GET appendfsync", fmt.Sprintf("*2\r\n$11\r\nappendfsync\r\n$%d\r\n%s", len(want), want))
 	}
 }

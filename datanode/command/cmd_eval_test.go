@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
@@ -168,25 +169,25 @@ func TestBusyScript(t *testing.T) {
 // TestScriptsInSharedBatch: scripts in a cross-connection batch serve blocked clients and obey the limits, as they do in
 // a batch of their own.
 func TestScriptsInSharedBatch(t *testing.T) {
-	w, first := newWaiters(t)
+	w, first := exectest.NewWaiters(t)
 	f := commandtest.FullView(101)
 	f.Namespaces[1].Limits = &atollpb.Limits{Keys: &atollpb.Limit{Hard: 2}}
-	w.b.InstallView(t, f)
-	w.wait(commandtest.AWriteSecret, "BLPOP q 0")
-	second := w.b.Session(t, commandtest.AWriteSecret)
+	w.Bench.InstallView(t, f)
+	w.Wait(commandtest.AWriteSecret, "BLPOP q 0")
+	second := w.Bench.Session(t, commandtest.AWriteSecret)
 	push := redcon.Command{Args: [][]byte{[]byte("EVAL"), []byte("return redis.call('RPUSH', KEYS[1], 'v')"), []byte("1"), []byte("q")}}
 	set := redcon.Command{Args: [][]byte{[]byte("EVAL"), []byte("return redis.call('SET', KEYS[1], 'v')"), []byte("1"), []byte("k")}}
-	j := w.b.Executor.NewBatcher()
+	j := w.Bench.Executor.NewBatcher()
 	got := executeShared(t, j, []*command.Session{first, second}, [][]redcon.Command{{push}, {set}})
 	if want := []string{":1\r\n", "+OK\r\n"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	w.answered(0, keyed("q", "v"))
+	w.Answered(0, keyed("q", "v"))
 	set.Args[3] = []byte("one")
 	if got := executeShared(t, j, []*command.Session{first}, [][]redcon.Command{{set}}); got[0] != "+OK\r\n" {
 		t.Errorf("below the limit: %q", got)
 	}
-	if got := w.b.Do(t, second, "SET", "too many", "v"); !strings.HasPrefix(got, "-LIMIT keys") {
+	if got := w.Bench.Do(t, second, "SET", "too many", "v"); !strings.HasPrefix(got, "-LIMIT keys") {
 		t.Errorf("at the limit: %q", got)
 	}
 }
@@ -237,4 +238,11 @@ func TestLargeScriptTriesAgain(t *testing.T) {
 	if got := b.Do(t, s, "EVAL", text, "0"); got != ":1\r\n" {
 		t.Errorf("got %q", got)
 	}
+}
+
+func TestScriptShowStaysInItsNamespace(t *testing.T) {
+	b := commandtest.New(t)
+	const show = "SCRIPT SHOW 63143b6f8007b98c53ca2149822777b3566f9241"
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "SCRIPT LOAD return", "$40", show, "$6\r\nreturn")
+	exectest.Expect(t, b, b.Session(t, commandtest.BWriteSecret), show, "-NOSCRIPT")
 }

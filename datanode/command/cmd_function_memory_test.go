@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -29,7 +30,7 @@ func TestFunctionChangesTakeConstantWork(t *testing.T) {
 		return testing.AllocsPerRun(20, func() {
 			load(t, b, s, library("x", "x", reads, ""))
 			load(t, b, s, library("x", "y", reads, ""))
-			expect(t, b, s, "FCALL y 1 k", "$-1", "FCALL x 1 k", "-ERR Function not found", "FUNCTION DELETE x", "+OK", "FCALL y 1 k", "-ERR Function not found")
+			exectest.Expect(t, b, s, "FCALL y 1 k", "$-1", "FCALL x 1 k", "-ERR Function not found", "FUNCTION DELETE x", "+OK", "FCALL y 1 k", "-ERR Function not found")
 		})
 	}
 	few := allocations()
@@ -40,7 +41,7 @@ func TestFunctionChangesTakeConstantWork(t *testing.T) {
 	if many := allocations(); many > few+3000 {
 		t.Errorf("%.0f allocations without other libraries, %.0f beside 1000", few, many)
 	}
-	expect(t, b, s, "FUNCTION LIST", "*1000", "FCALL F999 1 k", "$-1")
+	exectest.Expect(t, b, s, "FUNCTION LIST", "*1000", "FCALL F999 1 k", "$-1")
 }
 
 // A transaction that is rolled back leaves the functions as they were.
@@ -53,7 +54,7 @@ func TestFunctionChangesRollBack(t *testing.T) {
 	if !strings.Contains(got, "exceeds the memory limit") {
 		t.Fatalf("the transaction: %q", got)
 	}
-	expect(t, b, s, "FCALL old 1 k", "$-1", "FCALL new 1 k", "-ERR Function not found")
+	exectest.Expect(t, b, s, "FCALL old 1 k", "$-1", "FCALL new 1 k", "-ERR Function not found")
 }
 
 func TestFunctionRestoreIsBounded(t *testing.T) {
@@ -70,9 +71,9 @@ func TestFunctionRestoreIsBounded(t *testing.T) {
 		if bytes := bytesAllocatedBy(func() { got = b.Do(t, s, "FUNCTION", "RESTORE", c.dump) }); !strings.HasPrefix(got, c.want) || bytes > 3*scriptBudget {
 			t.Errorf("%s: %.80q after allocating %d bytes", name, got, bytes)
 		}
-		expect(t, b, s, "FUNCTION LIST", "*0", "FUNCTION FLUSH", "+OK")
+		exectest.Expect(t, b, s, "FUNCTION LIST", "*0", "FUNCTION FLUSH", "+OK")
 	}
-	settle(t, b, func(a *atollpb.Namespace) { a.Limits = &atollpb.Limits{ValueBytes: hard(1000)} })
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Limits = &atollpb.Limits{ValueBytes: exectest.HardLimit(1000)} })
 	for padding, want := range map[int]string{5000: "-LIMIT value", 500: "+OK"} {
 		dump := dumpOfLibraries(1, strings.Repeat(" ", padding))
 		if got := b.Do(t, s, "FUNCTION", "RESTORE", dump, "FLUSH"); len(dump) > 1000 || !strings.HasPrefix(got, want) {
@@ -87,7 +88,7 @@ func TestLibrariesAreCharged(t *testing.T) {
 	s := b.Session(t, commandtest.AWriteSecret)
 	for _, c := range []struct{ size, least int }{{64 << 10, 1 << 20}, {256 << 10, 0}} {
 		load(t, b, s, library("l", "f", denseScript(c.size, c.size), ""))
-		expect(t, b, s, "FCALL f 0", fmt.Sprint(":", c.size), "FCALL f 0", fmt.Sprint(":", c.size))
+		exectest.Expect(t, b, s, "FCALL f 0", fmt.Sprint(":", c.size), "FCALL f 0", fmt.Sprint(":", c.size))
 		if used := b.Executor.Budget().Used(); used < c.least || used > scriptBudget/4 {
 			t.Errorf("a library of %d bytes is charged %d", c.size, used)
 		}
@@ -107,7 +108,7 @@ func TestBusyAfterFunctionLoad(t *testing.T) {
 	if n := other.LongScripts(); n != 1 {
 		t.Errorf("%d long scripts are counted", n)
 	}
-	expect(t, b, other, "FUNCTION KILL", "+OK")
+	exectest.Expect(t, b, other, "FUNCTION KILL", "+OK")
 	<-done
 }
 
@@ -129,6 +130,6 @@ func TestArgumentsOfARunningFunctionAreCharged(t *testing.T) {
 	if bytes := bytesAllocatedBy(func() { got = b.Do(t, other, "FUNCTION", "STATS") }); !strings.HasPrefix(got, "-LIMIT memory") || bytes > size/2 {
 		t.Errorf("FUNCTION STATS: %.80q after allocating %d bytes", got, bytes)
 	}
-	expect(t, b, other, "FUNCTION KILL", "+OK")
+	exectest.Expect(t, b, other, "FUNCTION KILL", "+OK")
 	<-done
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -50,7 +51,7 @@ func TestFunctionsOnAReplica(t *testing.T) {
 		load(t, b, s, library("w", "writes", writes, ""))
 		b.Do(t, s, "SET", "k", "1")
 		b.Node.SetReplica(true)
-		expect(t, b, s, "FCALL writes 1 k", "+there", "FCALL reads 1 k", "$1\r\n1", "FCALL writes 1 k", "+there", "FCALL_RO reads 1 k", "$1\r\n1",
+		exectest.Expect(t, b, s, "FCALL writes 1 k", "+there", "FCALL reads 1 k", "$1\r\n1", "FCALL writes 1 k", "+there", "FCALL_RO reads 1 k", "$1\r\n1",
 			"FCALL_RO writes 1 k", "-ERR Can not execute", "FCALL nosuch 0", "+there", "FUNCTION LIST", "*2", "FUNCTION FLUSH", "+there",
 			"MULTI", "+OK", "FCALL writes 1 k", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: READONLY", "MULTI", "+OK", "FCALL reads 1 k", "+QUEUED", "EXEC", "*1\r\n$1\r\n1")
 	}
@@ -96,9 +97,9 @@ func TestFunctionCallsBeginAnew(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	load(t, b, s, "#!lua name=l\nlocal n, t = 1, {}\nredis.register_function('f', function() n = n + 1 t[#t + 1] = n return n + #t end)")
-	expect(t, b, s, "FCALL f 0", ":3", "FCALL f 0", ":3")
+	exectest.Expect(t, b, s, "FCALL f 0", ":3", "FCALL f 0", ":3")
 	load(t, b, s, library("l", "f", "return KEYS", ""))
-	expect(t, b, s, "EVAL return#KEYS 1 k", ":1", "FCALL f 0", "-ERR user_function:2: Script attempted to access nonexistent global variable 'KEYS'", "EVAL return#KEYS 1 k", ":1")
+	exectest.Expect(t, b, s, "EVAL return#KEYS 1 k", ":1", "FCALL f 0", "-ERR user_function:2: Script attempted to access nonexistent global variable 'KEYS'", "EVAL return#KEYS 1 k", ":1")
 }
 
 // TestFunctionKill: FUNCTION STATS shows the running function. FUNCTION KILL ends it and rolls back its writes. SCRIPT KILL doesn't end it.
@@ -111,13 +112,13 @@ func TestFunctionKill(t *testing.T) {
 	for !strings.Contains(b.Do(t, s, "FUNCTION", "STATS"), "$4\r\nname\r\n$7\r\nendless\r\n$7\r\ncommand\r\n*5\r\n$5\r\nFCALL\r\n") {
 		time.Sleep(time.Millisecond)
 	}
-	expect(t, b, other, "FUNCTION KILL", "-NOTBUSY", "FUNCTION STATS", "*4\r\n$14\r\nrunning_script\r\n$-1")
-	expect(t, b, b.Session(t, commandtest.AReadSecret), "FUNCTION KILL", "-NOPERM", "SCRIPT KILL", "-NOPERM", "SCRIPT FLUSH", "-NOPERM", "FUNCTION STATS", "*4")
-	expect(t, b, s, "SCRIPT KILL", "-NOTBUSY", "FUNCTION KILL", "+OK")
+	exectest.Expect(t, b, other, "FUNCTION KILL", "-NOTBUSY", "FUNCTION STATS", "*4\r\n$14\r\nrunning_script\r\n$-1")
+	exectest.Expect(t, b, b.Session(t, commandtest.AReadSecret), "FUNCTION KILL", "-NOPERM", "SCRIPT KILL", "-NOPERM", "SCRIPT FLUSH", "-NOPERM", "FUNCTION STATS", "*4")
+	exectest.Expect(t, b, s, "SCRIPT KILL", "-NOTBUSY", "FUNCTION KILL", "+OK")
 	if got := <-ended; !strings.Contains(got, "FUNCTION KILL") {
 		t.Errorf("the function that was ended answered %q", got)
 	}
-	expect(t, b, s, "EXISTS k", ":0", "FUNCTION KILL", "-NOTBUSY")
+	exectest.Expect(t, b, s, "EXISTS k", ":0", "FUNCTION KILL", "-NOTBUSY")
 }
 
 // TestFunctionCounts: INFO and FUNCTION STATS report the current counts of the caller's namespace, also inside a transaction that changes
@@ -126,14 +127,14 @@ func TestFunctionCounts(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	info := func(secret string) map[string]string {
-		_, fields := infoFields(t, &memoryServer{tb: t, bench: b, session: b.Session(t, secret)}, "memory")
+		_, fields := infoFields(t, &exectest.MemoryServer{TB: t, Bench: b, Session: b.Session(t, secret)}, "memory")
 		return fields
 	}
 	two := library("a", "fa", reads, "") + "\nredis.register_function('fb', function() end)"
 	load(t, b, s, two)
 	load(t, b, s, library("c", "fc", reads, ""))
 	before := info(commandtest.AWriteSecret)
-	expect(t, b, s, "FCALL fa 1 k", "$-1")
+	exectest.Expect(t, b, s, "FCALL fa 1 k", "$-1")
 	after, other, all := info(commandtest.AReadSecret), info(commandtest.BWriteSecret), info(commandtest.AdminSecret)
 	for name, want := range map[string][3]string{"number_of_functions": {"3", "3", "0"}, "number_of_libraries": {"2", "2", "0"}, "used_memory_functions": {"0", all["used_memory_functions"], "0"}} {
 		if got := [3]string{before[name], after[name], other[name]}; got != want {
@@ -164,21 +165,21 @@ func testFunctionLimits(t *testing.T) {
 	load(t, b, s, library("l", "f", reads, ""))
 	dump := b.Do(t, s, "FUNCTION", "DUMP")
 	dump = strings.TrimSuffix(dump[strings.Index(dump, "\n")+1:], "\r\n")
-	settle(t, b, func(a *atollpb.Namespace) { a.Limits = &atollpb.Limits{Bytes: hard(1000)} })
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Limits = &atollpb.Limits{Bytes: exectest.HardLimit(1000)} })
 	long := library("m", "g", reads, "") + strings.Repeat(" ", 1000)
 	for _, call := range [][]string{{"FUNCTION", "LOAD", long}, {"SET", "k", long}} {
 		if got := b.Do(t, s, call...); !strings.HasPrefix(got, "-LIMIT bytes") {
 			t.Errorf("%s beyond the limit answered %.100q", call[0], got)
 		}
 	}
-	settle(t, b, func(*atollpb.Namespace) {})
+	exectest.ChangeNamespace(t, b, func(*atollpb.Namespace) {})
 	many := "#!lua name=many\nfor i = 1, %d do redis.register_function('f' .. i, function() end) end"
 	for n, want := range map[int]string{10001: "-ERR Error registering functions: ERR a namespace may have at most 10000 functions", 10000: "-ERR a namespace may have at most 10000 functions", 9999: "$4\r\nmany"} {
 		if got := b.Do(t, s, "FUNCTION", "LOAD", "REPLACE", fmt.Sprintf(many, n)); !strings.HasPrefix(got, want) {
 			t.Errorf("%d functions: %.100q, want %q", n, got, want)
 		}
 	}
-	expect(t, b, s, "FCALL f9999 0", "$-1", "FUNCTION FLUSH", "+OK")
+	exectest.Expect(t, b, s, "FCALL f9999 0", "$-1", "FUNCTION FLUSH", "+OK")
 
 	v := commandtest.FullView(200)
 	v.Cluster.FormatVersion = 1
@@ -188,13 +189,13 @@ func testFunctionLimits(t *testing.T) {
 			t.Errorf("%s in format version 1 answered %.100q", call[1], got)
 		}
 	}
-	expect(t, b, s, "FUNCTION LIST", "*0", "FUNCTION FLUSH", "+OK")
+	exectest.Expect(t, b, s, "FUNCTION LIST", "*0", "FUNCTION FLUSH", "+OK")
 }
 
 // TestFunctionDumpsAreCompatibleWithRedis: each server restores the other's dump under every policy, and a refused restore changes nothing.
 func TestFunctionDumpsAreCompatibleWithRedis(t *testing.T) {
 	sizetest.MediumOrLong(t)
-	redis, atoll := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
+	redis, atoll := compare.Redis(t)(), exectest.NewMemoryServer(t, datatype.DefaultLimits)
 	do := func(c compare.Conn, words ...string) compare.Value {
 		t.Helper()
 		replies, err := c.Do(words)
@@ -238,4 +239,16 @@ func TestFunctionDumpsAreCompatibleWithRedis(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestFunctionListsOfKvrocks(t *testing.T) {
+	m := exectest.NewMemoryServer(t, datatype.DefaultLimits)
+	exectest.LoadTwoLibraries(t, m)
+	entry := func(name, library string) string {
+		return exectest.Frame("*", "function_name", name, "from_library", library)
+	}
+	exectest.Expect(t, m.Bench, m.Session, "FUNCTION LISTFUNC", "*3\r\n"+entry("Get_b", "one")+entry("get_a", "two")+entry("put", "one"),
+		"FUNCTION LISTFUNC FUNCNAME get_", "*1\r\n"+entry("get_a", "two"),
+		"FUNCTION LISTLIB one", "*6\r\n$12\r\nlibrary_name\r\n$3\r\none\r\n$6\r\nengine\r\n$3\r\nlua\r\n+functions\r\n"+exectest.Frame("*", "put", "Get_b"))
+	exectest.Expect(t, m.Bench, m.Bench.Session(t, commandtest.BWriteSecret), "FUNCTION LISTFUNC", "*0")
 }

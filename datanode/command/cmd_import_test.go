@@ -2,62 +2,44 @@ package command_test
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
-// importing sends commands on a new session. The last element of each line is the expected prefix of the reply. An empty string is sent as
-// an empty argument.
-func importing(t *testing.T, b *commandtest.Bench, lines ...[]string) {
-	t.Helper()
-	s := b.Session(t, commandtest.AWriteSecret)
-	for _, l := range lines {
-		n := len(l) - 1
-		if got := b.Do(t, s, l[:n]...); !strings.HasPrefix(got, l[n]) {
-			t.Errorf("%q answered %q, want %q", l[:n], got, l[n])
-		}
-	}
-}
-
-func line(s string, more ...string) []string { return append(strings.Fields(s), more...) }
-
-// form0 encodes a short string as an RDB value of type 0.
-func form0(s string) string { return "\x00" + string(rune(len(s))) + s }
-
 // TestImportOnce: a batch is applied only if the import is at the batch's start position, and it is applied atomically.
 func TestImportOnce(t *testing.T) {
 	b := commandtest.New(t)
-	importing(t, b,
-		line("IMPORT STATE", "*0"),
-		[]string{"IMPORT", "LOAD", "i", "", "1", "REDIS", "NEW", "0", "a", "0", form0("x"), "-IMPORTPOS"},
+	exectest.ExpectOnNewSession(t, b,
+		exectest.Line("IMPORT STATE", "*0"),
+		[]string{"IMPORT", "LOAD", "i", "", "1", "REDIS", "NEW", "0", "a", "0", exectest.RDBString("x"), "-IMPORTPOS"},
 		[]string{"IMPORT", "BEGIN", "i", "", "0", "+OK"},
 		[]string{"IMPORT", "BEGIN", "i", "", "0", "-IMPORTPOS"},
-		[]string{"IMPORT", "LOAD", "i", "0", "1", "REDIS", "NEW", "0", "a", "0", form0("1"), "3", "b", "0", form0("y"), ":2"},
-		[]string{"IMPORT", "LOAD", "i", "0", "1", "REDIS", "NEW", "0", "a", "0", form0("1"), "-IMPORTPOS"},
-		[]string{"IMPORT", "LOAD", "i", "1", "2", "REDIS", "NEW", "0", "c", "0", form0("x"), "0", "a", "0", form0("x"), "-IMPORTAT 1 BUSYKEY"},
+		[]string{"IMPORT", "LOAD", "i", "0", "1", "REDIS", "NEW", "0", "a", "0", exectest.RDBString("1"), "3", "b", "0", exectest.RDBString("y"), ":2"},
+		[]string{"IMPORT", "LOAD", "i", "0", "1", "REDIS", "NEW", "0", "a", "0", exectest.RDBString("1"), "-IMPORTPOS"},
+		[]string{"IMPORT", "LOAD", "i", "1", "2", "REDIS", "NEW", "0", "c", "0", exectest.RDBString("x"), "0", "a", "0", exectest.RDBString("x"), "-IMPORTAT 1 BUSYKEY"},
 		[]string{"IMPORT", "LOAD", "i", "1", "2", "REDIS", "NEW", "0", "c", "0", "\x07x", "-IMPORTAT 0 ERR Bad data format"},
-		line("EXISTS c", ":0"),
-		line("IMPORT APPLY i 1 2 STRICT 0 2 INCR a 3 3 APPEND b z", ":2"),
-		line("IMPORT APPLY i 1 2 STRICT 0 2 INCR a", "-IMPORTPOS"),
-		line("IMPORT APPLY i 2 3 STRICT 0 2 INCR a 0 2 NOSUCH a", "-IMPORTAT 1 ERR unknown command 'NOSUCH'"),
-		line("IMPORT APPLY i 2 3 STRICT 0 2 INCR a 3 2 INCR b", "-IMPORTAT 1 ERR value is not an integer"),
-		line("IMPORT APPLY i 2 3 STRICT 0 2 IMPORT STATE", "-IMPORTAT 0 ERR"),
-		line("IMPORT APPLY i 2 3 STRICT 0 2 GET a", "-IMPORTAT 0 ERR"),
-		line("IMPORT APPLY i 2 3 STRICT 0 9 GET a", "-IMPORTAT 0 ERR the values or commands"),
-		line("GET a", "$1\r\n2"),
-		line("IMPORT APPLY i 2 3 LENIENT 0 2 INCR a 3 2 INCR b", ":2"),
-		line("IMPORT APPLY i 3 4 STRICT", ":0"),
-		line("IMPORT STATE", "*1\r\n*3\r\n$1\r\ni\r\n$1\r\n4\r\n:0"),
-		line("GET a", "$1\r\n3"),
-		line("IMPORT END i 5", "-IMPORTPOS"),
-		line("IMPORT END i 4 5", "-ERR syntax"),
-		line("IMPORT END i 4", "+OK"),
-		line("IMPORT END i", "-IMPORTPOS"),
+		exectest.Line("EXISTS c", ":0"),
+		exectest.Line("IMPORT APPLY i 1 2 STRICT 0 2 INCR a 3 3 APPEND b z", ":2"),
+		exectest.Line("IMPORT APPLY i 1 2 STRICT 0 2 INCR a", "-IMPORTPOS"),
+		exectest.Line("IMPORT APPLY i 2 3 STRICT 0 2 INCR a 0 2 NOSUCH a", "-IMPORTAT 1 ERR unknown command 'NOSUCH'"),
+		exectest.Line("IMPORT APPLY i 2 3 STRICT 0 2 INCR a 3 2 INCR b", "-IMPORTAT 1 ERR value is not an integer"),
+		exectest.Line("IMPORT APPLY i 2 3 STRICT 0 2 IMPORT STATE", "-IMPORTAT 0 ERR"),
+		exectest.Line("IMPORT APPLY i 2 3 STRICT 0 2 GET a", "-IMPORTAT 0 ERR"),
+		exectest.Line("IMPORT APPLY i 2 3 STRICT 0 9 GET a", "-IMPORTAT 0 ERR the values or commands"),
+		exectest.Line("GET a", "$1\r\n2"),
+		exectest.Line("IMPORT APPLY i 2 3 LENIENT 0 2 INCR a 3 2 INCR b", ":2"),
+		exectest.Line("IMPORT APPLY i 3 4 STRICT", ":0"),
+		exectest.Line("IMPORT STATE", "*1\r\n*3\r\n$1\r\ni\r\n$1\r\n4\r\n:0"),
+		exectest.Line("GET a", "$1\r\n3"),
+		exectest.Line("IMPORT END i 5", "-IMPORTPOS"),
+		exectest.Line("IMPORT END i 4 5", "-ERR syntax"),
+		exectest.Line("IMPORT END i 4", "+OK"),
+		exectest.Line("IMPORT END i", "-IMPORTPOS"),
 	)
 }
 
@@ -67,34 +49,34 @@ func TestImportHolds(t *testing.T) {
 	now := time.UnixMilli(1_800_000_000_000)
 	b := commandtest.NewClocked(t, func() time.Time { return now })
 	past, later := fmt.Sprint(now.UnixMilli()-1), fmt.Sprint(now.UnixMilli()+1e6)
-	importing(t, b,
-		line("SET there before", "+OK"),
+	exectest.ExpectOnNewSession(t, b,
+		exectest.Line("SET there before", "+OK"),
 		[]string{"IMPORT", "BEGIN", "i", "", "0", "HOLD", "-BUSYKEY the namespace has 1 keys"},
 		[]string{"IMPORT", "BEGIN", "i", "", "0", "BESIDE", "-IMPORTBUSY"},
 		[]string{"IMPORT", "BEGIN", "i", "", "0", "HOLD", "REPLACE", "+OK"},
 		[]string{"IMPORT", "BEGIN", "other", "", "0", "HOLD", "-IMPORTBUSY"},
 		[]string{"IMPORT", "BEGIN", "j", "", "0", "BESIDE", "+OK"},
-		line("EXISTS there", ":0"),
-		[]string{"IMPORT", "LOAD", "i", "0", "1", "REDIS", "NEW", "0", "old", past, form0("x"), "0", "gone", past, form0("x"), ":2"},
-		line("SET mine x", "-NSREADONLY"),
-		line("EVAL return(redis.call('set','a','b')) 0", "-NSREADONLY"),
-		line("BLPOP l 0", "-NSREADONLY"),
-		line("GET old", "$-1"),
-		line("IMPORT APPLY i 1 2 STRICT 0 3 PEXPIREAT old", later, ":1"),
-		line("IMPORT APPLY i 2 3 STRICT 0 3 PFADD h a 0 2 PFCOUNT h 0 4 RPUSH l a b", ":3"),
-		line("PFCOUNT h", ":1"),
-		line("GET old", "$1\r\nx"),
+		exectest.Line("EXISTS there", ":0"),
+		[]string{"IMPORT", "LOAD", "i", "0", "1", "REDIS", "NEW", "0", "old", past, exectest.RDBString("x"), "0", "gone", past, exectest.RDBString("x"), ":2"},
+		exectest.Line("SET mine x", "-NSREADONLY"),
+		exectest.Line("EVAL return(redis.call('set','a','b')) 0", "-NSREADONLY"),
+		exectest.Line("BLPOP l 0", "-NSREADONLY"),
+		exectest.Line("GET old", "$-1"),
+		exectest.Line("IMPORT APPLY i 1 2 STRICT 0 3 PEXPIREAT old", later, ":1"),
+		exectest.Line("IMPORT APPLY i 2 3 STRICT 0 3 PFADD h a 0 2 PFCOUNT h 0 4 RPUSH l a b", ":3"),
+		exectest.Line("PFCOUNT h", ":1"),
+		exectest.Line("GET old", "$1\r\nx"),
 	)
 	tx := new(store.Tx)
 	b.Node.Data.Sweep(t.Context(), tx)
 	if n := b.Node.Data.Usage(commandtest.AID).Keys; n != 4 {
 		t.Errorf("%d keys are left of 4", n)
 	}
-	importing(t, b,
-		line("IMPORT END i", "+OK"),
-		line("SET mine x", "-NSREADONLY"),
-		line("IMPORT END j", "+OK"),
-		line("SET mine x", "+OK"),
+	exectest.ExpectOnNewSession(t, b,
+		exectest.Line("IMPORT END i", "+OK"),
+		exectest.Line("SET mine x", "-NSREADONLY"),
+		exectest.Line("IMPORT END j", "+OK"),
+		exectest.Line("SET mine x", "+OK"),
 	)
 	b.Node.Data.Sweep(t.Context(), tx)
 	if n := b.Node.Data.Usage(commandtest.AID).Keys; n != 4 {
@@ -105,18 +87,18 @@ func TestImportHolds(t *testing.T) {
 // TestImportReplaces: UNFLUSH can restore the data that an import has replaced. The partial data of an interrupted import isn't retained.
 func TestImportReplaces(t *testing.T) {
 	b := commandtest.New(t)
-	importing(t, b,
-		line("SET mine x", "+OK"),
+	exectest.ExpectOnNewSession(t, b,
+		exectest.Line("SET mine x", "+OK"),
 		[]string{"IMPORT", "BEGIN", "i", "", "0", "HOLD", "REPLACE", "+OK"},
-		[]string{"IMPORT", "LOAD", "i", "0", "1", "REDIS", "NEW", "0", "half", "0", form0("x"), ":1"},
+		[]string{"IMPORT", "LOAD", "i", "0", "1", "REDIS", "NEW", "0", "half", "0", exectest.RDBString("x"), ":1"},
 		[]string{"IMPORT", "BEGIN", "i", "1", "0", "HOLD", "REPLACE", "+OK"},
-		line("IMPORT END i", "+OK"),
+		exectest.Line("IMPORT END i", "+OK"),
 	)
 	b.Node.Data.Sweep(t.Context(), new(store.Tx))
-	importing(t, b,
-		line("UNFLUSH LIST", "*1\r\n"),
-		line("UNFLUSH", "*4"),
-		line("GET mine", "$1\r\nx"),
+	exectest.ExpectOnNewSession(t, b,
+		exectest.Line("UNFLUSH LIST", "*1\r\n"),
+		exectest.Line("UNFLUSH", "*4"),
+		exectest.Line("GET mine", "$1\r\nx"),
 	)
 }
 
@@ -130,7 +112,7 @@ func TestImportsBounded(t *testing.T) {
 			t.Fatalf("import %d answers %q", i, got)
 		}
 	}
-	importing(t, b,
+	exectest.ExpectOnNewSession(t, b,
 		[]string{"IMPORT", "BEGIN", "one more", "", "0", "-ERR the namespace has the maximum number of unfinished imports"},
 		[]string{"IMPORT", "BEGIN", "7", "0", "1", "+OK"},
 		[]string{"IMPORT", "END", "8", "+OK"},

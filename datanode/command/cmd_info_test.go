@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -19,7 +20,7 @@ import (
 func infoFields(t *testing.T, c compare.Conn, args ...string) (sections []string, fields map[string]string) {
 	t.Helper()
 	fields = make(map[string]string)
-	for line := range strings.Lines(answer(t, c, append([]string{"INFO"}, args...)...).Text) {
+	for line := range strings.Lines(exectest.Answer(t, c, append([]string{"INFO"}, args...)...).Text) {
 		line = strings.TrimSpace(line)
 		if title, ok := strings.CutPrefix(line, "# "); ok {
 			sections = append(sections, title)
@@ -32,8 +33,8 @@ func infoFields(t *testing.T, c compare.Conn, args ...string) (sections []string
 
 // TestInfoSections checks that INFO has every section that redis-server returns for the same arguments.
 func TestInfoSections(t *testing.T) {
-	redis, m := compare.Redis(t)(), &memoryServer{tb: t, bench: commandtest.New(t)}
-	m.session = m.bench.Session(t, commandtest.AdminSecret)
+	redis, m := compare.Redis(t)(), &exectest.MemoryServer{TB: t, Bench: commandtest.New(t)}
+	m.Session = m.Bench.Session(t, commandtest.AdminSecret)
 	for _, args := range [][]string{nil, {"all"}, {"everything"}, {"default"}, {"modules"}, {"latencystats"}, {"CPU", "errorstats"}} {
 		want, _ := infoFields(t, redis, args...)
 		got, _ := infoFields(t, m, args...)
@@ -47,15 +48,15 @@ func TestInfoSections(t *testing.T) {
 
 // TestInfoIsReal checks INFO fields that depend on the node's activity.
 func TestInfoIsReal(t *testing.T) {
-	w, s := newWaiters(t)
-	admin := &memoryServer{tb: t, bench: w.b, session: w.b.Session(t, commandtest.AdminSecret)}
-	tenant := &memoryServer{tb: t, bench: w.b, session: s}
-	w.b.Node.SetSaves(command.Saves{Last: time.Unix(1, 0), Index: w.b.Node.Data.Applied().Index})
-	expect(t, w.b, s, "XGROUP CREATE s g $ MKSTREAM", "+OK", "SET k v", "+OK", "SET k w", "+OK")
-	expect(t, w.b, w.b.Session(t, commandtest.AReadSecret), "SUBSCRIBE c", "*3")
-	w.wait(commandtest.AWriteSecret, "BLPOP a b 0")
-	w.wait(commandtest.AWriteSecret, "BLPOP a 1000")
-	w.wait(commandtest.AWriteSecret, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >")
+	w, s := exectest.NewWaiters(t)
+	admin := &exectest.MemoryServer{TB: t, Bench: w.Bench, Session: w.Bench.Session(t, commandtest.AdminSecret)}
+	tenant := &exectest.MemoryServer{TB: t, Bench: w.Bench, Session: s}
+	w.Bench.Node.SetSaves(command.Saves{Last: time.Unix(1, 0), Index: w.Bench.Node.Data.Applied().Index})
+	exectest.Expect(t, w.Bench, s, "XGROUP CREATE s g $ MKSTREAM", "+OK", "SET k v", "+OK", "SET k w", "+OK")
+	exectest.Expect(t, w.Bench, w.Bench.Session(t, commandtest.AReadSecret), "SUBSCRIBE c", "*3")
+	w.Wait(commandtest.AWriteSecret, "BLPOP a b 0")
+	w.Wait(commandtest.AWriteSecret, "BLPOP a 1000")
+	w.Wait(commandtest.AWriteSecret, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >")
 	check := func(c compare.Conn, want ...string) {
 		t.Helper()
 		_, fields := infoFields(t, c, "everything")
@@ -68,16 +69,16 @@ func TestInfoIsReal(t *testing.T) {
 	waits := []string{"total_blocking_keys:3", "total_blocking_keys_on_nokey:1", "clients_in_timeout_table:1", "pubsub_clients:1"}
 	check(admin, append(waits, "rdb_changes_since_last_save:3")...)
 	check(tenant, append(waits, "rdb_changes_since_last_save:0")...)
-	check(&memoryServer{tb: t, bench: w.b, session: w.b.Session(t, commandtest.BWriteSecret)}, "total_blocking_keys:0", "pubsub_clients:0")
+	check(&exectest.MemoryServer{TB: t, Bench: w.Bench, Session: w.Bench.Session(t, commandtest.BWriteSecret)}, "total_blocking_keys:0", "pubsub_clients:0")
 }
 
 // TestInfoLatency checks that the latency percentiles have redis-server's format, and are positive and ascending.
 func TestInfoLatency(t *testing.T) {
-	redis, m := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
+	redis, m := compare.Redis(t)(), exectest.NewMemoryServer(t, datatype.DefaultLimits)
 	form := regexp.MustCompile(`^p50=(\d+\.\d{3}),p99=(\d+\.\d{3}),p99\.9=(\d+\.\d{3})$`)
 	for _, c := range []compare.Conn{redis, m} {
 		for range 10 {
-			answer(t, c, "SET", "k", "v")
+			exectest.Answer(t, c, "SET", "k", "v")
 		}
 		_, fields := infoFields(t, c, "latencystats")
 		found := form.FindStringSubmatch(fields["latency_percentiles_usec_set"])
@@ -107,22 +108,22 @@ func TestInfoCountsWatches(t *testing.T) {
 			t.Errorf("INFO says %q, want %q", got, want)
 		}
 	}
-	expect(t, b, one, "WATCH a b", "+OK", "WATCH c", "+OK")
-	expect(t, b, two, "WATCH a", "+OK")
-	expect(t, b, other, "WATCH a", "+OK")
+	exectest.Expect(t, b, one, "WATCH a b", "+OK", "WATCH c", "+OK")
+	exectest.Expect(t, b, two, "WATCH a", "+OK")
+	exectest.Expect(t, b, other, "WATCH a", "+OK")
 	check(one, 2, 3)
 	check(b.Session(t, commandtest.AdminSecret), 3, 4)
-	expect(t, b, one, "MULTI", "+OK", "EXEC", "*0", "UNWATCH", "+OK")
+	exectest.Expect(t, b, one, "MULTI", "+OK", "EXEC", "*0", "UNWATCH", "+OK")
 	check(one, 1, 1)
 }
 
 // Dashboards divide used_memory by total_system_memory, so a tenant's figure is the bound on its own data if it has one.
 func TestInfoShowsATenantItsTotalMemory(t *testing.T) {
-	m := newMemoryServer(t, datatype.DefaultLimits)
+	m := exectest.NewMemoryServer(t, datatype.DefaultLimits)
 	if _, fields := infoFields(t, m, "memory"); fields["total_system_memory"] == "" || fields["total_system_memory_human"] == "" {
 		t.Errorf("without a limit, the fields are %v", fields)
 	}
-	bound(t, m.bench, &atollpb.Limits{Bytes: hard(1 << 20)})
+	exectest.SetLimits(t, m.Bench, &atollpb.Limits{Bytes: exectest.HardLimit(1 << 20)})
 	if _, fields := infoFields(t, m, "memory"); fields["total_system_memory"] != "1048576" || fields["total_system_memory_human"] != "1.00M" {
 		t.Errorf("with a limit, the fields are %v", fields)
 	}

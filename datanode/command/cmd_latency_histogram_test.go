@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 )
 
 // timeless strips the timing-dependent parts of a LATENCY HISTOGRAM reply. It reduces each histogram to its last cumulative count, and adds
@@ -33,8 +34,8 @@ func TestLatencyHistogramAsRedis(t *testing.T) {
 	dial := compare.Redis(t)
 	for _, secret := range []string{commandtest.AWriteSecret, commandtest.AdminSecret} {
 		redis := dial()
-		m := &memoryServer{tb: t, bench: commandtest.New(t)}
-		m.session = m.bench.Session(t, secret)
+		m := &exectest.MemoryServer{TB: t, Bench: commandtest.New(t)}
+		m.Session = m.Bench.Session(t, secret)
 		both := func(line string) (got, want compare.Value) {
 			t.Helper()
 			a, err := m.Do(strings.Fields(line))
@@ -96,11 +97,11 @@ func TestLatencyHistogramTimes(t *testing.T) {
 	get(a, 5*time.Second, 1)
 	get(other, 20*time.Microsecond, 2)
 	const times = "*4\r\n$5\r\ncalls\r\n:6\r\n$14\r\nhistogram_usec\r\n*6\r\n:4\r\n:1\r\n:1056\r\n:5\r\n:1073741\r\n:6\r\n"
-	play(t, b, reader, []exchange{{"LATENCY HISTOGRAM get", "*2\r\n$3\r\nget\r\n" + times}, {"CONFIG RESETSTAT", "-NOPERM…"}})
-	play(t, b, other, []exchange{{"LATENCY HISTOGRAM get", "*2\r\n$3\r\nget\r\n*4\r\n$5\r\ncalls\r\n:2\r\n$14\r\nhistogram_usec\r\n*2\r\n:33\r\n:2\r\n"}})
-	play(t, b, admin, []exchange{{"LATENCY HISTOGRAM get", "*2\r\n$3\r\nget\r\n*4\r\n$5\r\ncalls\r\n:8\r\n$14\r\nhistogram_usec\r\n*8\r\n:4\r\n:1\r\n:33\r\n:3\r\n:1056\r\n:7\r\n:1073741\r\n:8\r\n"}})
-	play(t, b, a, []exchange{{"CONFIG RESETSTAT", "+OK\r\n"}, {"LATENCY HISTOGRAM get", "*0\r\n"}})
-	play(t, b, other, []exchange{{"LATENCY HISTOGRAM get", "*2\r\n…"}})
-	play(t, b, admin, []exchange{{"LATENCY HISTOGRAM get", "*2\r\n$3\r\nget\r\n*4\r\n$5\r\ncalls\r\n:8\r\n…"}, {"CONFIG RESETSTAT", "+OK\r\n"}, {"LATENCY HISTOGRAM get", "*0\r\n"}})
-	play(t, b, other, []exchange{{"LATENCY HISTOGRAM get", "*2\r\n…"}})
+	exectest.Play(t, b, reader, []exectest.Exchange{{"LATENCY HISTOGRAM get", "*2\r\n$3\r\nget\r\n" + times}, {"CONFIG RESETSTAT", "-NOPERM…"}})
+	exectest.Play(t, b, other, []exectest.Exchange{{"LATENCY HISTOGRAM get", "*2\r\n$3\r\nget\r\n*4\r\n$5\r\ncalls\r\n:2\r\n$14\r\nhistogram_usec\r\n*2\r\n:33\r\n:2\r\n"}})
+	exectest.Play(t, b, admin, []exectest.Exchange{{"LATENCY HISTOGRAM get", "*2\r\n$3\r\nget\r\n*4\r\n$5\r\ncalls\r\n:8\r\n$14\r\nhistogram_usec\r\n*8\r\n:4\r\n:1\r\n:33\r\n:3\r\n:1056\r\n:7\r\n:1073741\r\n:8\r\n"}})
+	exectest.Play(t, b, a, []exectest.Exchange{{"CONFIG RESETSTAT", "+OK\r\n"}, {"LATENCY HISTOGRAM get", "*0\r\n"}})
+	exectest.Play(t, b, other, []exectest.Exchange{{"LATENCY HISTOGRAM get", "*2\r\n…"}})
+	exectest.Play(t, b, admin, []exectest.Exchange{{"LATENCY HISTOGRAM get", "*2\r\n$3\r\nget\r\n*4\r\n$5\r\ncalls\r\n:8\r\n…"}, {"CONFIG RESETSTAT", "+OK\r\n"}, {"LATENCY HISTOGRAM get", "*0\r\n"}})
+	exectest.Play(t, b, other, []exectest.Exchange{{"LATENCY HISTOGRAM get", "*2\r\n…"}})
 }

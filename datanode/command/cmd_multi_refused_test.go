@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/internal/limit/budget"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -18,25 +19,25 @@ func TestTransactionBegunWhileLoading(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	b.Node.SetLoading(true)
-	expect(t, b, s, "MULTI", "+OK", "DECR from", "-LOADING ")
+	exectest.Expect(t, b, s, "MULTI", "+OK", "DECR from", "-LOADING ")
 	b.Node.SetLoading(false)
-	expect(t, b, s, "INCR to", queued, "EXEC", "-EXECABORT ", "EXISTS from to", ":0")
+	exectest.Expect(t, b, s, "INCR to", exectest.Queued, "EXEC", "-EXECABORT ", "EXISTS from to", ":0")
 
 	b.Node.SetLoading(true)
-	expect(t, b, s, "MULTI", "+OK", "DECR from", "-LOADING ", "DISCARD", "+OK", "MULTI now", "-LOADING ")
+	exectest.Expect(t, b, s, "MULTI", "+OK", "DECR from", "-LOADING ", "DISCARD", "+OK", "MULTI now", "-LOADING ")
 	b.Node.SetLoading(false)
-	expect(t, b, s, "PING", "+PONG")
+	exectest.Expect(t, b, s, "PING", "+PONG")
 }
 
 func TestTransactionBegunAtTheRateLimit(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{CommandsPerSecond: hard(1)})
+	exectest.SetLimits(t, b, &atollpb.Limits{CommandsPerSecond: exectest.HardLimit(1)})
 	for b.Do(t, s, "EXISTS", "k") == ":0\r\n" {
 	}
 	b.Do(t, s, "MULTI")
-	bound(t, b, nil)
-	expect(t, b, s, "INCR to", queued, "EXEC", "*1\r\n:1")
+	exectest.SetLimits(t, b, nil)
+	exectest.Expect(t, b, s, "INCR to", exectest.Queued, "EXEC", "*1\r\n:1")
 }
 
 // stalling is a group whose replica becomes reachable, or unreachable, after a number of checks.
@@ -54,14 +55,14 @@ func (g *stalling) Takes() (now, soon bool) {
 func TestTransactionIsRefusedAsAWhole(t *testing.T) {
 	replicas := func(reachableFirst bool, checks int64) func(*testing.T, *commandtest.Bench) {
 		return func(t *testing.T, b *commandtest.Bench) {
-			settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+			exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 			group := &stalling{reachableFirst: reachableFirst}
 			group.checksLeft.Store(checks)
 			b.Node.Data.SetCommitWaiter(group)
 		}
 	}
 	limits := func(l *atollpb.Limits) func(*testing.T, *commandtest.Bench) {
-		return func(t *testing.T, b *commandtest.Bench) { bound(t, b, l) }
+		return func(t *testing.T, b *commandtest.Bench) { exectest.SetLimits(t, b, l) }
 	}
 	view := func(change func(*atollpb.ViewFrame)) func(*testing.T, *commandtest.Bench) {
 		return func(t *testing.T, b *commandtest.Bench) {
@@ -78,8 +79,8 @@ func TestTransactionIsRefusedAsAWhole(t *testing.T) {
 		"the replica returns":   {"INCR n", "NOREPLICAS", replicas(false, 2)},
 		"the replica leaves":    {"INCR n", "NOREPLICAS", replicas(true, 1)},
 		"a script's admission":  {"EVAL return(1) 0", "NOREPLICAS", replicas(true, 1)},
-		"a string grows":        {"APPEND order 12345678", "LIMIT value bytes", limits(&atollpb.Limits{ValueBytes: hard(10)})},
-		"a consumer's name":     {"XREADGROUP GROUP g 12345678901 STREAMS q >", "LIMIT value bytes", limits(&atollpb.Limits{ValueBytes: hard(10)})},
+		"a string grows":        {"APPEND order 12345678", "LIMIT value bytes", limits(&atollpb.Limits{ValueBytes: exectest.HardLimit(10)})},
+		"a consumer's name":     {"XREADGROUP GROUP g 12345678901 STREAMS q >", "LIMIT value bytes", limits(&atollpb.Limits{ValueBytes: exectest.HardLimit(10)})},
 		"a channel's name":      {"SUBSCRIBE " + strings.Repeat("c", 5000), "LIMIT channel", limits(nil)},
 		"an old node's version": {"JSON.SET j $ 1", "values of the type", view(func(f *atollpb.ViewFrame) { f.Cluster.FormatVersion = 2 })},
 	} {
@@ -87,10 +88,10 @@ func TestTransactionIsRefusedAsAWhole(t *testing.T) {
 			b := commandtest.New(t)
 			s, l := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AReadSecret)
 			b.Do(t, l, "SUBSCRIBE", "orders")
-			expect(t, b, s, "XADD q * f v", "$", "XGROUP CREATE q g 0", "+OK", "MULTI", "+OK", "SET order paid", queued, "PUBLISH orders paid", queued, c.last, queued)
+			exectest.Expect(t, b, s, "XADD q * f v", "$", "XGROUP CREATE q g 0", "+OK", "MULTI", "+OK", "SET order paid", exectest.Queued, "PUBLISH orders paid", exectest.Queued, c.last, exectest.Queued)
 			c.begin(t, b)
-			expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: "+c.refusal, "DBSIZE", ":1", "EXEC", "-ERR EXEC without MULTI")
-			if got := pushed(l); got != "" {
+			exectest.Expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: "+c.refusal, "DBSIZE", ":1", "EXEC", "-ERR EXEC without MULTI")
+			if got := exectest.Pushed(l); got != "" {
 				t.Errorf("a subscriber received %q", got)
 			}
 		})
@@ -102,11 +103,11 @@ func TestTransactionIsRefusedAsAWhole(t *testing.T) {
 func TestScriptIsRefusedAsAWhole(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{ValueBytes: hard(10)})
+	exectest.SetLimits(t, b, &atollpb.Limits{ValueBytes: exectest.HardLimit(10)})
 	for _, call := range []string{"call", "pcall"} {
-		expect(t, b, s, "EVAL redis.call('set','k','12345678')redis."+call+"('append','k','12345678') 1 k", "-LIMIT value bytes", "EXISTS k", ":0")
+		exectest.Expect(t, b, s, "EVAL redis.call('set','k','12345678')redis."+call+"('append','k','12345678') 1 k", "-LIMIT value bytes", "EXISTS k", ":0")
 	}
-	expect(t, b, s, "MULTI", "+OK", "SET k v", queued, "LPOP k", queued, `EVAL return{err='LIMIT\032own'} 0`, queued,
+	exectest.Expect(t, b, s, "MULTI", "+OK", "SET k v", exectest.Queued, "LPOP k", exectest.Queued, `EVAL return{err='LIMIT\032own'} 0`, exectest.Queued,
 		"EXEC", "*3\r\n+OK\r\n-WRONGTYPE Operation against a key holding the wrong kind of value\r\n-LIMIT own\r\n", "EXISTS k", ":1")
 }
 
@@ -115,7 +116,7 @@ func TestPublishWithoutTheLeaseIsUncertain(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	b.Node.Data.SetCommitWaiter(unleased{})
-	expect(t, b, s, "MULTI", "+OK", "GET k", queued, "PUBLISH orders paid", queued, "EXEC", "-MAYBE ",
+	exectest.Expect(t, b, s, "MULTI", "+OK", "GET k", exectest.Queued, "PUBLISH orders paid", exectest.Queued, "EXEC", "-MAYBE ",
 		"EVAL redis.call('publish','orders','paid') 0", "-MAYBE ", "GET k", "-TRYAGAIN ")
 }
 
@@ -146,8 +147,8 @@ func TestForwardedTransactionIsRefusedAsAWhole(t *testing.T) {
 	}
 	s.MemoryAccount().Release(held)
 
-	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 	call("-EXECABORT Transaction discarded because of: NOREPLICAS", callOf("MULTI"), callOf("INCR", "n"), callOf("GET", "n"), callOf("EXEC"))
-	settle(t, b, func(*atollpb.Namespace) {})
+	exectest.ChangeNamespace(t, b, func(*atollpb.Namespace) {})
 	call("*1\r\n:1\r\n", callOf("MULTI"), callOf("INCR", "n"), callOf("EXEC"))
 }

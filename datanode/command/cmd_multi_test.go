@@ -10,14 +10,10 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
-)
-
-const (
-	queued  = "+QUEUED\r\n"
-	nothing = "*-1\r\n"
 )
 
 // TestExecIsOneEntry checks that a transaction is written to a single log entry, however many commands it has.
@@ -30,7 +26,7 @@ func TestExecIsOneEntry(t *testing.T) {
 	for i := range many {
 		lines = append(lines, []string{"SET", "k" + strconv.Itoa(i), "v"})
 	}
-	want := "+OK\r\n" + strings.Repeat(queued, many) + "*300\r\n" + strings.Repeat("+OK\r\n", many)
+	want := "+OK\r\n" + strings.Repeat(exectest.Queued, many) + "*300\r\n" + strings.Repeat("+OK\r\n", many)
 	if got := b.Pipeline(t, s, append(lines, []string{"EXEC"})...); got != want {
 		t.Errorf("got %.200q", got)
 	}
@@ -45,25 +41,25 @@ func TestWatchSeesOthers(t *testing.T) {
 		by    string // the writer's token
 		want  string
 	}{
-		"another session's write":   {"SET k w", commandtest.AWriteSecret, nothing},
-		"the same content":          {"SET k v", commandtest.AWriteSecret, nothing},
+		"another session's write":   {"SET k w", commandtest.AWriteSecret, exectest.NullArray},
+		"the same content":          {"SET k v", commandtest.AWriteSecret, exectest.NullArray},
 		"another key":               {"SET l w", commandtest.AWriteSecret, "*1\r\n$1\r\nv\r\n"},
 		"another namespace's write": {"SET k w", commandtest.BWriteSecret, "*1\r\n$1\r\nv\r\n"},
 		"another namespace's flush": {"FLUSHALL", commandtest.BWriteSecret, "*1\r\n$1\r\nv\r\n"},
-		"a flush":                   {"FLUSHALL", commandtest.AWriteSecret, nothing},
-		"an append of nothing":      {"APPEND k ", commandtest.AWriteSecret, nothing},
+		"a flush":                   {"FLUSHALL", commandtest.AWriteSecret, exectest.NullArray},
+		"an append of nothing":      {"APPEND k ", commandtest.AWriteSecret, exectest.NullArray},
 		"a read":                    {"GET k", commandtest.AWriteSecret, "*1\r\n$1\r\nv\r\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := commandtest.New(t)
 			s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, tt.by)
 			b.Do(t, other, "SET", "k", "v")
-			expect(t, b, s, "SET k v", "+OK", "WATCH k", "+OK", "MULTI", "+OK", "GET k", queued)
+			exectest.Expect(t, b, s, "SET k v", "+OK", "WATCH k", "+OK", "MULTI", "+OK", "GET k", exectest.Queued)
 			b.Do(t, other, strings.Split(tt.write, " ")...)
 			if got := b.Do(t, s, "EXEC"); got != tt.want {
 				t.Errorf("EXEC answered %q, want %q", got, tt.want)
 			}
-			expect(t, b, s, "MULTI", "+OK", "PING", queued, "EXEC", "*1\r\n+PONG")
+			exectest.Expect(t, b, s, "MULTI", "+OK", "PING", exectest.Queued, "EXEC", "*1\r\n+PONG")
 		})
 	}
 }
@@ -74,9 +70,9 @@ func TestWatchSeesWhatChangesNothing(t *testing.T) {
 		b := commandtest.New(t)
 		s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 		b.Do(t, other, strings.Fields(before)...)
-		expect(t, b, s, "WATCH k", "+OK", "MULTI", "+OK", "PING", queued)
+		exectest.Expect(t, b, s, "WATCH k", "+OK", "MULTI", "+OK", "PING", exectest.Queued)
 		b.Do(t, other, strings.Fields(write)...)
-		if got := b.Do(t, s, "EXEC"); got != nothing {
+		if got := b.Do(t, s, "EXEC"); got != exectest.NullArray {
 			t.Errorf("behind %s EXEC answered %q", write, got)
 		}
 	}
@@ -93,9 +89,9 @@ func TestWatchSeesSubRows(t *testing.T) {
 		b.Do(t, s, "ZADD", "z", n, "m"+n)
 	}
 	for _, tt := range [][2]string{{"h", "HSET h f5 w"}, {"l", "LSET l 5 9"}, {"z", "ZADD z 7.5 m5"}, {"h", "HDEL h f6"}, {"z", "ZREM z m9"}} {
-		expect(t, b, s, "WATCH "+tt[0], "+OK")
+		exectest.Expect(t, b, s, "WATCH "+tt[0], "+OK")
 		b.Do(t, other, strings.Fields(tt[1])...)
-		expect(t, b, s, "MULTI", "+OK", "EXEC", nothing)
+		exectest.Expect(t, b, s, "MULTI", "+OK", "EXEC", exectest.NullArray)
 	}
 }
 
@@ -103,10 +99,10 @@ func TestWatchSeesSubRows(t *testing.T) {
 // expired before WATCH doesn't.
 func TestWatchSeesExpiry(t *testing.T) {
 	for _, swept := range []bool{false, true} {
-		c := newClockedServer(t, datatype.DefaultLimits)
-		b, s := c.bench, c.session
+		c := exectest.NewClockedServer(t, datatype.DefaultLimits)
+		b, s := c.Bench, c.Session
 		runOut := func() {
-			c.now.Add(20)
+			c.Now.Add(20)
 			if !swept {
 				return
 			}
@@ -114,15 +110,15 @@ func TestWatchSeesExpiry(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		expect(t, b, s, "SET k v PX 20", "+OK", "WATCH k", "+OK")
+		exectest.Expect(t, b, s, "SET k v PX 20", "+OK", "WATCH k", "+OK")
 		runOut()
-		expect(t, b, s, "MULTI", "+OK", "EXEC", nothing)
+		exectest.Expect(t, b, s, "MULTI", "+OK", "EXEC", exectest.NullArray)
 
-		expect(t, b, s, "SET k v PX 20", "+OK")
-		c.now.Add(20)
-		expect(t, b, s, "WATCH k", "+OK")
+		exectest.Expect(t, b, s, "SET k v PX 20", "+OK")
+		c.Now.Add(20)
+		exectest.Expect(t, b, s, "WATCH k", "+OK")
 		runOut()
-		expect(t, b, s, "MULTI", "+OK", "EXEC", "*0\r\n")
+		exectest.Expect(t, b, s, "MULTI", "+OK", "EXEC", "*0\r\n")
 	}
 }
 
@@ -198,26 +194,26 @@ func TestWatchedButNotWritten(t *testing.T) {
 func TestExecIsRefusedWhole(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "SET a 1", "+OK")
-	bound(t, b, &atollpb.Limits{Keys: hard(3)})
-	expect(t, b, s, "MULTI", "+OK", "SET b 1", queued, "SET c 1", queued, "SET d 1", queued,
+	exectest.Expect(t, b, s, "SET a 1", "+OK")
+	exectest.SetLimits(t, b, &atollpb.Limits{Keys: exectest.HardLimit(3)})
+	exectest.Expect(t, b, s, "MULTI", "+OK", "SET b 1", exectest.Queued, "SET c 1", exectest.Queued, "SET d 1", exectest.Queued,
 		"EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys", "DBSIZE", ":1", "EXEC", "-ERR EXEC without MULTI",
-		"MULTI", "+OK", "SET b 1", queued, "DEL b", queued, "SET b 1", queued, "SET a 2", queued, "SET c 1", queued, "EXEC", "*5", "DBSIZE", ":3")
-	settle(t, b, func(a *atollpb.Namespace) {})
-	expect(t, b, s, "MULTI", "+OK", "SET z 1", queued)
-	settle(t, b, func(a *atollpb.Namespace) { a.ReadOnly = true })
-	expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: NSREADONLY", "MULTI", "+OK", "GET a", queued, "EXEC", "*1\r\n$1\r\n2")
-	settle(t, b, func(*atollpb.Namespace) {})
-	expect(t, b, s, "MULTI", "+OK", "SET z 1", queued)
+		"MULTI", "+OK", "SET b 1", exectest.Queued, "DEL b", exectest.Queued, "SET b 1", exectest.Queued, "SET a 2", exectest.Queued, "SET c 1", exectest.Queued, "EXEC", "*5", "DBSIZE", ":3")
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) {})
+	exectest.Expect(t, b, s, "MULTI", "+OK", "SET z 1", exectest.Queued)
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.ReadOnly = true })
+	exectest.Expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: NSREADONLY", "MULTI", "+OK", "GET a", exectest.Queued, "EXEC", "*1\r\n$1\r\n2")
+	exectest.ChangeNamespace(t, b, func(*atollpb.Namespace) {})
+	exectest.Expect(t, b, s, "MULTI", "+OK", "SET z 1", exectest.Queued)
 	b.Node.Data.StopWrites(store.Quiesced)
-	expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: TRYAGAIN")
+	exectest.Expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: TRYAGAIN")
 	b.Node.Data.ResumeAsPrimary()
-	expect(t, b, s, "EXISTS z", ":0", "PING", "+PONG")
-	expect(t, b, s, "MULTI", "+OK", "SET z 1", queued)
+	exectest.Expect(t, b, s, "EXISTS z", ":0", "PING", "+PONG")
+	exectest.Expect(t, b, s, "MULTI", "+OK", "SET z 1", exectest.Queued)
 	b.Node.SetLoading(true)
-	expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: LOADING")
+	exectest.Expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: LOADING")
 	b.Node.SetLoading(false)
-	expect(t, b, s, "PING", "+PONG", "EXISTS z", ":0")
+	exectest.Expect(t, b, s, "PING", "+PONG", "EXISTS z", ":0")
 }
 
 // TestTransactionsOnReplicas checks a replica without a connection to its primary: it executes read-only transactions and refuses those
@@ -225,11 +221,11 @@ func TestExecIsRefusedWhole(t *testing.T) {
 func TestTransactionsOnReplicas(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "SET k v", "+OK", "WATCH k", "+OK", "MULTI", "+OK", "SET k w", queued)
+	exectest.Expect(t, b, s, "SET k v", "+OK", "WATCH k", "+OK", "MULTI", "+OK", "SET k w", exectest.Queued)
 	b.Node.SetReplica(true)
-	expect(t, b, s, "EXEC", "*-1", "WATCH k", "-READONLY ", // the new primary may have changed the watched key
-		"MULTI", "+OK", "GET k", queued, "EXEC", "*1\r\n$1\r\nv",
-		"MULTI", "+OK", "SET k w", queued, "EXEC", "-EXECABORT Transaction discarded because of: READONLY")
+	exectest.Expect(t, b, s, "EXEC", "*-1", "WATCH k", "-READONLY ", // the new primary may have changed the watched key
+		"MULTI", "+OK", "GET k", exectest.Queued, "EXEC", "*1\r\n$1\r\nv",
+		"MULTI", "+OK", "SET k w", exectest.Queued, "EXEC", "-EXECABORT Transaction discarded because of: READONLY")
 	if got := len(b.Node.Calls); got != 0 {
 		t.Errorf("%d calls were forwarded", got)
 	}
@@ -239,33 +235,33 @@ func TestTransactionsOnReplicas(t *testing.T) {
 func TestWatchAcrossEpochs(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "WATCH k", "+OK", "MULTI", "+OK")
+	exectest.Expect(t, b, s, "WATCH k", "+OK", "MULTI", "+OK")
 	b.Node.Data.StopWrites(store.Replica)
 	st := b.Node.Data.Applied()
 	if err := b.Node.Data.BeginEpoch(st.Epoch+1, st.History, st.MinRevision); err != nil {
 		t.Fatal(err)
 	}
-	expect(t, b, s, "EXEC", nothing)
+	exectest.Expect(t, b, s, "EXEC", exectest.NullArray)
 }
 
 // TestTransactionStaysInItsNamespace checks that AUTH inside a transaction can't move it to another namespace.
 func TestTransactionStaysInItsNamespace(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "MULTI", "+OK", "AUTH "+commandtest.BWriteSecret, queued, "HELLO 3 AUTH b "+commandtest.BWriteSecret, queued, "SET k a", queued, "AUTH "+commandtest.AReadSecret, queued,
+	exectest.Expect(t, b, s, "MULTI", "+OK", "AUTH "+commandtest.BWriteSecret, exectest.Queued, "HELLO 3 AUTH b "+commandtest.BWriteSecret, exectest.Queued, "SET k a", exectest.Queued, "AUTH "+commandtest.AReadSecret, exectest.Queued,
 		"EXEC", "*4\r\n-ERR the token belongs to another namespace, and a connection can't change its namespace inside a transaction\r\n-ERR the token belongs to another")
-	expect(t, b, b.Session(t, commandtest.BWriteSecret), "EXISTS k", ":0")
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "GET k", "$1\r\na")
+	exectest.Expect(t, b, b.Session(t, commandtest.BWriteSecret), "EXISTS k", ":0")
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "GET k", "$1\r\na")
 
-	expect(t, b, s, "SET k b", "-NOPERM", "AUTH "+commandtest.AWriteSecret, "+OK", "WATCH k", "+OK", "AUTH "+commandtest.BWriteSecret, "+OK")
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET k c", "+OK")
-	expect(t, b, s, "MULTI", "+OK", "GET k", queued, "EXEC", "*1\r\n$-1")
+	exectest.Expect(t, b, s, "SET k b", "-NOPERM", "AUTH "+commandtest.AWriteSecret, "+OK", "WATCH k", "+OK", "AUTH "+commandtest.BWriteSecret, "+OK")
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET k c", "+OK")
+	exectest.Expect(t, b, s, "MULTI", "+OK", "GET k", exectest.Queued, "EXEC", "*1\r\n$-1")
 }
 
 func TestTransactionInRESP3(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "HELLO 3", "%7", "HSET h f v", ":1", "MULTI", "+OK", "HGETALL h", queued, "HELLO 2", queued, "HGETALL h", queued, "EXEC", "*3\r\n%1\r\n$1\r\nf\r\n$1\r\nv\r\n*14",
+	exectest.Expect(t, b, s, "HELLO 3", "%7", "HSET h f v", ":1", "MULTI", "+OK", "HGETALL h", exectest.Queued, "HELLO 2", exectest.Queued, "HGETALL h", exectest.Queued, "EXEC", "*3\r\n%1\r\n$1\r\nf\r\n$1\r\nv\r\n*14",
 		"HELLO 3", "%7", "WATCH h", "+OK", "HSET h f w", ":0", "MULTI", "+OK", "EXEC", "_\r\n")
 }
 
@@ -282,14 +278,14 @@ func TestTransactionIsSeen(t *testing.T) {
 	}
 	seen(" multi=-1 ")
 	before := s.MemoryBytes()
-	expect(t, b, s, "MULTI", "+OK", "SET k "+strings.Repeat("v", 100_000), queued)
+	exectest.Expect(t, b, s, "MULTI", "+OK", "SET k "+strings.Repeat("v", 100_000), exectest.Queued)
 	if got := b.Do(t, other, "CLIENT", "LIST"); !strings.Contains(got, " multi=1 ") || !strings.Contains(got, "flags=x") {
 		t.Errorf("CLIENT LIST shows %q", got)
 	}
 	if got := s.MemoryBytes() - before; got < 100_000 {
 		t.Errorf("the session holds %d bytes more", got)
 	}
-	expect(t, b, s, "DISCARD", "+OK")
+	exectest.Expect(t, b, s, "DISCARD", "+OK")
 	if got := s.MemoryBytes(); got > before+10_000 {
 		t.Errorf("the session still holds %d bytes, before %d", got, before)
 	}
@@ -302,33 +298,33 @@ func TestTransactionIsSeen(t *testing.T) {
 	for _, w := range watchers {
 		b.Registry.Remove(w) // as when the connection closes
 	}
-	expect(t, b, s, "SET k v", "+OK")
+	exectest.Expect(t, b, s, "SET k v", "+OK")
 }
 
 // TestFailedTransactionLeavesTheSession: a failed transaction leaves the session's subscriptions and selected database unchanged.
 func TestFailedTransactionLeavesTheSession(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "SET k v", "+OK")
-	bound(t, b, &atollpb.Limits{Keys: hard(1)})
+	exectest.Expect(t, b, s, "SET k v", "+OK")
+	exectest.SetLimits(t, b, &atollpb.Limits{Keys: exectest.HardLimit(1)})
 	fails := func(lines ...string) {
 		t.Helper()
-		expect(t, b, s, "MULTI", "+OK")
+		exectest.Expect(t, b, s, "MULTI", "+OK")
 		for _, line := range lines {
-			expect(t, b, s, line, queued)
+			exectest.Expect(t, b, s, line, exectest.Queued)
 		}
-		expect(t, b, s, "SELECT 1", queued, "SET more v", queued, "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys", "GET k", "$1\r\nv")
+		exectest.Expect(t, b, s, "SELECT 1", exectest.Queued, "SET more v", exectest.Queued, "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys", "GET k", "$1\r\nv")
 	}
 	fails("SUBSCRIBE a b", "PSUBSCRIBE *", "UNSUBSCRIBE a") // a subscribed RESP2 connection would refuse the GET
-	expect(t, b, other, "PUBLISH a 1", ":0", "PUBSUB NUMPAT", ":0")
+	exectest.Expect(t, b, other, "PUBLISH a 1", ":0", "PUBSUB NUMPAT", ":0")
 	b.Do(t, s, "HELLO", "3")
-	expect(t, b, s, "SUBSCRIBE a", frame(">", "subscribe", "a", 1))
+	exectest.Expect(t, b, s, "SUBSCRIBE a", exectest.Frame(">", "subscribe", "a", 1))
 	fails("UNSUBSCRIBE", "SUBSCRIBE a b", "PSUBSCRIBE *", "UNSUBSCRIBE a")
-	expect(t, b, other, "PUBLISH a 2", ":1", "PUBLISH b 3", ":0")
-	if got, want := pushed(s), frame(">", "message", "a", "2"); got != want {
+	exectest.Expect(t, b, other, "PUBLISH a 2", ":1", "PUBLISH b 3", ":0")
+	if got, want := exectest.Pushed(s), exectest.Frame(">", "message", "a", "2"); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	expect(t, b, s, "UNSUBSCRIBE", frame(">", "unsubscribe", "a", 0))
+	exectest.Expect(t, b, s, "UNSUBSCRIBE", exectest.Frame(">", "unsubscribe", "a", 0))
 }
 
 // TestMessageDuringATransaction: a message published during a transaction is sent after EXEC's reply, unless the session has unsubscribed
@@ -340,9 +336,9 @@ func TestMessageDuringATransaction(t *testing.T) {
 	}}
 	b = commandtest.NewWith(t, append(command.All(), meanwhile), command.Limits{})
 	s := b.Session(t, commandtest.AWriteSecret)
-	for end, want := range map[string]string{"PING": frame("*", "pong", "") + frame("*", "message", "a", "1"), "UNSUBSCRIBE a": frame("*", "unsubscribe", "a", 0)} {
-		got := b.Pipeline(t, s, []string{"MULTI"}, []string{"SUBSCRIBE", "a"}, []string{"MEANWHILE", "1"}, strings.Fields(end), []string{"EXEC"}) + pushed(s)
-		if want := "+OK\r\n" + strings.Repeat(queued, 3) + "*3\r\n" + frame("*", "subscribe", "a", 1) + ":1\r\n" + want; got != want {
+	for end, want := range map[string]string{"PING": exectest.Frame("*", "pong", "") + exectest.Frame("*", "message", "a", "1"), "UNSUBSCRIBE a": exectest.Frame("*", "unsubscribe", "a", 0)} {
+		got := b.Pipeline(t, s, []string{"MULTI"}, []string{"SUBSCRIBE", "a"}, []string{"MEANWHILE", "1"}, strings.Fields(end), []string{"EXEC"}) + exectest.Pushed(s)
+		if want := "+OK\r\n" + strings.Repeat(exectest.Queued, 3) + "*3\r\n" + exectest.Frame("*", "subscribe", "a", 1) + ":1\r\n" + want; got != want {
 			t.Errorf("%s: got %q, want %q", end, got, want)
 		}
 		b.Do(t, s, "UNSUBSCRIBE")
@@ -353,7 +349,7 @@ func TestMessageDuringATransaction(t *testing.T) {
 func TestRefusedTransactionChangesNoSetting(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{Keys: hard(1)})
-	expect(t, b, s, "CLIENT SETNAME before", "+OK", "MULTI", "+OK", "HELLO 3", "+QUEUED", "CLIENT SETNAME after", "+QUEUED", "CLIENT REPLY OFF", "+QUEUED",
+	exectest.SetLimits(t, b, &atollpb.Limits{Keys: exectest.HardLimit(1)})
+	exectest.Expect(t, b, s, "CLIENT SETNAME before", "+OK", "MULTI", "+OK", "HELLO 3", "+QUEUED", "CLIENT SETNAME after", "+QUEUED", "CLIENT REPLY OFF", "+QUEUED",
 		"SET a 1", "+QUEUED", "SET b 1", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys", "GET none", "$-1", "CLIENT GETNAME", "$6\r\nbefore")
 }

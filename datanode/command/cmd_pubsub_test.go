@@ -10,39 +10,12 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )
-
-// pushed takes and returns the push messages that are queued for a session.
-func pushed(s *command.Session) string {
-	var b strings.Builder
-	if p := s.PushQueue(); p != nil {
-		for text := p.Take(); text != nil; text = p.Take() {
-			b.Write(text)
-		}
-	}
-	return b.String()
-}
-
-// frame encodes an array (kind "*") or a push (kind ">") of bulk strings, integers and nulls.
-func frame(kind string, parts ...any) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s%d\r\n", kind, len(parts))
-	for _, p := range parts {
-		switch p := p.(type) {
-		case string:
-			fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(p), p)
-		case int:
-			fmt.Fprintf(&b, ":%d\r\n", p)
-		case nil: // a null, in the protocol that kind implies
-			b.WriteString(map[string]string{"*": "$-1\r\n", ">": "_\r\n"}[kind])
-		}
-	}
-	return b.String()
-}
 
 // TestP6Channels: channels are private to a namespace, for every kind of subscription and every introspection command.
 func TestP6Channels(t *testing.T) {
@@ -55,14 +28,14 @@ func TestP6Channels(t *testing.T) {
 		b.Do(t, s, "SSUBSCRIBE", "c")
 	}
 	b.Do(t, other, "SUBSCRIBE", "of-b")
-	expect(t, b, own, "PUBLISH c 1", ":2\r\n", "SPUBLISH c 2", ":1\r\n", "PUBLISH of-b 3", ":1\r\n",
-		"PUBSUB CHANNELS", frame("*", "c"), "PUBSUB NUMSUB of-b c", frame("*", "of-b", 0, "c", 1), "PUBSUB NUMPAT", ":1\r\n",
-		"PUBSUB SHARDCHANNELS", frame("*", "c"), "PUBSUB SHARDNUMSUB c d", frame("*", "c", 1, "d", 0))
-	want := frame("*", "message", "c", "1") + frame("*", "pmessage", "*", "c", "1") + frame("*", "smessage", "c", "2") + frame("*", "pmessage", "*", "of-b", "3")
-	if got := pushed(a); got != want {
+	exectest.Expect(t, b, own, "PUBLISH c 1", ":2\r\n", "SPUBLISH c 2", ":1\r\n", "PUBLISH of-b 3", ":1\r\n",
+		"PUBSUB CHANNELS", exectest.Frame("*", "c"), "PUBSUB NUMSUB of-b c", exectest.Frame("*", "of-b", 0, "c", 1), "PUBSUB NUMPAT", ":1\r\n",
+		"PUBSUB SHARDCHANNELS", exectest.Frame("*", "c"), "PUBSUB SHARDNUMSUB c d", exectest.Frame("*", "c", 1, "d", 0))
+	want := exectest.Frame("*", "message", "c", "1") + exectest.Frame("*", "pmessage", "*", "c", "1") + exectest.Frame("*", "smessage", "c", "2") + exectest.Frame("*", "pmessage", "*", "of-b", "3")
+	if got := exectest.Pushed(a); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if got := pushed(other); got != "" {
+	if got := exectest.Pushed(other); got != "" {
 		t.Errorf("another namespace got %q", got)
 	}
 	for s, fields := range map[*command.Session]string{own: "1,1,1", admin: "3,2,2"} {
@@ -73,9 +46,9 @@ func TestP6Channels(t *testing.T) {
 			}
 		}
 	}
-	expect(t, b, admin, "PUBLISH c x", ":0\r\n")
+	exectest.Expect(t, b, admin, "PUBLISH c x", ":0\r\n")
 	b.Registry.Remove(a)
-	expect(t, b, own, "PUBLISH c 1", ":0\r\n", "PUBSUB NUMPAT", ":0\r\n", "PUBSUB CHANNELS", "*0\r\n", "PUBSUB SHARDCHANNELS", "*0\r\n")
+	exectest.Expect(t, b, own, "PUBLISH c 1", ":0\r\n", "PUBSUB NUMPAT", ":0\r\n", "PUBSUB CHANNELS", "*0\r\n", "PUBSUB SHARDCHANNELS", "*0\r\n")
 }
 
 // TestMessageBehindItsConfirmation: no message is sent before the confirmation of SUBSCRIBE, or after the confirmation of UNSUBSCRIBE.
@@ -93,28 +66,28 @@ func TestMessageBehindItsConfirmation(t *testing.T) {
 		}
 		return string(s.Out.Bytes())
 	}
-	if got := run("SUBSCRIBE", "c"); got != frame("*", "subscribe", "c", 1) {
+	if got := run("SUBSCRIBE", "c"); got != exectest.Frame("*", "subscribe", "c", 1) {
 		t.Errorf("got %q", got)
 	}
-	expect(t, b, other, "PUBLISH c 1", ":1\r\n")
-	if got := pushed(s); got != "" {
+	exectest.Expect(t, b, other, "PUBLISH c 1", ":1\r\n")
+	if got := exectest.Pushed(s); got != "" {
 		t.Errorf("%q was sent before the confirmation", got)
 	}
 	s.PushQueue().ResumeDelivery()
-	if got := pushed(s); got != frame("*", "message", "c", "1") {
+	if got := exectest.Pushed(s); got != exectest.Frame("*", "message", "c", "1") {
 		t.Errorf("got %q", got)
 	}
-	expect(t, b, other, "PUBLISH c 2", ":1\r\n")
-	if got := run("PING"); got != frame("*", "message", "c", "2")+frame("*", "pong", "") {
-		t.Errorf("got %q", got)
-	}
-	s.PushQueue().ResumeDelivery()
-	expect(t, b, other, "PUBLISH c 3", ":1\r\n")
-	if got := run("UNSUBSCRIBE"); got != frame("*", "message", "c", "3")+frame("*", "unsubscribe", "c", 0) {
+	exectest.Expect(t, b, other, "PUBLISH c 2", ":1\r\n")
+	if got := run("PING"); got != exectest.Frame("*", "message", "c", "2")+exectest.Frame("*", "pong", "") {
 		t.Errorf("got %q", got)
 	}
 	s.PushQueue().ResumeDelivery()
-	if got := pushed(s); got != "" {
+	exectest.Expect(t, b, other, "PUBLISH c 3", ":1\r\n")
+	if got := run("UNSUBSCRIBE"); got != exectest.Frame("*", "message", "c", "3")+exectest.Frame("*", "unsubscribe", "c", 0) {
+		t.Errorf("got %q", got)
+	}
+	s.PushQueue().ResumeDelivery()
+	if got := exectest.Pushed(s); got != "" {
 		t.Errorf("%q was sent after the end", got)
 	}
 }
@@ -126,16 +99,16 @@ func TestPubSubWithoutReplies(t *testing.T) {
 		s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 		b.Do(t, s, "HELLO", proto)
 		b.Do(t, s, "CLIENT", "REPLY", "OFF")
-		got := b.Pipeline(t, s, []string{"SUBSCRIBE", "c", "d"}, []string{"PING"}) + pushed(s)
-		expect(t, b, other, "PUBLISH c m", ":1\r\n")
-		got += b.Pipeline(t, s, []string{"PING"}, []string{"UNSUBSCRIBE", "c"}, []string{"UNSUBSCRIBE"}, []string{"CLIENT", "REPLY", "ON"}) + pushed(s)
-		want := frame(kind, "subscribe", "c", 1) + frame(kind, "subscribe", "d", 2) + frame(kind, "message", "c", "m") +
-			frame(kind, "unsubscribe", "c", 1) + frame(kind, "unsubscribe", "d", 0) + "+OK\r\n"
+		got := b.Pipeline(t, s, []string{"SUBSCRIBE", "c", "d"}, []string{"PING"}) + exectest.Pushed(s)
+		exectest.Expect(t, b, other, "PUBLISH c m", ":1\r\n")
+		got += b.Pipeline(t, s, []string{"PING"}, []string{"UNSUBSCRIBE", "c"}, []string{"UNSUBSCRIBE"}, []string{"CLIENT", "REPLY", "ON"}) + exectest.Pushed(s)
+		want := exectest.Frame(kind, "subscribe", "c", 1) + exectest.Frame(kind, "subscribe", "d", 2) + exectest.Frame(kind, "message", "c", "m") +
+			exectest.Frame(kind, "unsubscribe", "c", 1) + exectest.Frame(kind, "unsubscribe", "d", 0) + "+OK\r\n"
 		if got != want {
 			t.Errorf("RESP%s: got %q, want %q", proto, got, want)
 		}
-		got = b.Pipeline(t, s, []string{"CLIENT", "REPLY", "SKIP"}, []string{"SUBSCRIBE", "c"}, []string{"PUNSUBSCRIBE"}) + pushed(s)
-		if want := frame(kind, "subscribe", "c", 1) + frame(kind, "punsubscribe", nil, 1); got != want {
+		got = b.Pipeline(t, s, []string{"CLIENT", "REPLY", "SKIP"}, []string{"SUBSCRIBE", "c"}, []string{"PUNSUBSCRIBE"}) + exectest.Pushed(s)
+		if want := exectest.Frame(kind, "subscribe", "c", 1) + exectest.Frame(kind, "punsubscribe", nil, 1); got != want {
 			t.Errorf("RESP%s: got %q, want %q", proto, got, want)
 		}
 	}
@@ -150,16 +123,16 @@ func TestSubscriptionsEndWithTheNamespace(t *testing.T) {
 	b.Do(t, s, "SUBSCRIBE", "c", "d")
 	b.Do(t, s, "PSUBSCRIBE", "*")
 	b.Do(t, s, "SSUBSCRIBE", "c")
-	expect(t, b, s, "AUTH nosuch", "-WRONGPASS ", "AUTH "+commandtest.AReadSecret, "+OK\r\n")
-	expect(t, b, other, "PUBLISH c m", ":2\r\n")
-	want := frame(">", "message", "c", "m") + frame(">", "pmessage", "*", "c", "m") + frame(">", "unsubscribe", "c", 2) + frame(">", "unsubscribe", "d", 1) +
-		frame(">", "punsubscribe", "*", 0) + frame(">", "sunsubscribe", "c", 0) + "+OK\r\n"
+	exectest.Expect(t, b, s, "AUTH nosuch", "-WRONGPASS ", "AUTH "+commandtest.AReadSecret, "+OK\r\n")
+	exectest.Expect(t, b, other, "PUBLISH c m", ":2\r\n")
+	want := exectest.Frame(">", "message", "c", "m") + exectest.Frame(">", "pmessage", "*", "c", "m") + exectest.Frame(">", "unsubscribe", "c", 2) + exectest.Frame(">", "unsubscribe", "d", 1) +
+		exectest.Frame(">", "punsubscribe", "*", 0) + exectest.Frame(">", "sunsubscribe", "c", 0) + "+OK\r\n"
 	if got := b.Do(t, s, "AUTH", commandtest.BWriteSecret); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	expect(t, b, other, "PUBLISH c m", ":0\r\n", "SPUBLISH c m", ":0\r\n", "PUBSUB NUMPAT", ":0\r\n")
-	expect(t, b, s, "SUBSCRIBE c", frame(">", "subscribe", "c", 1), "PUBLISH c b", ":1\r\n"+frame(">", "message", "c", "b"), "RESET", "+RESET\r\n", "AUTH "+commandtest.BWriteSecret, "+OK\r\n", "PUBLISH c m", ":0\r\n")
-	if got := pushed(s); got != "" {
+	exectest.Expect(t, b, other, "PUBLISH c m", ":0\r\n", "SPUBLISH c m", ":0\r\n", "PUBSUB NUMPAT", ":0\r\n")
+	exectest.Expect(t, b, s, "SUBSCRIBE c", exectest.Frame(">", "subscribe", "c", 1), "PUBLISH c b", ":1\r\n"+exectest.Frame(">", "message", "c", "b"), "RESET", "+RESET\r\n", "AUTH "+commandtest.BWriteSecret, "+OK\r\n", "PUBLISH c m", ":0\r\n")
+	if got := exectest.Pushed(s); got != "" {
 		t.Errorf("got %q", got)
 	}
 }
@@ -177,7 +150,7 @@ func TestSubscribedConnectionsInClientList(t *testing.T) {
 	if list := b.Do(t, other, "CLIENT", "LIST", "TYPE", "normal"); strings.Count(list, "id=") != 1 || !strings.Contains(list, " sub=0 psub=0 ssub=0 ") {
 		t.Errorf("got %q", list)
 	}
-	expect(t, b, other, "CLIENT KILL TYPE normal", ":0\r\n", "CLIENT KILL TYPE pubsub", ":1\r\n")
+	exectest.Expect(t, b, other, "CLIENT KILL TYPE normal", ":0\r\n", "CLIENT KILL TYPE pubsub", ":1\r\n")
 }
 
 // TestSubscriptionLimits: a command that would exceed a subscription limit is refused as a whole.
@@ -186,13 +159,13 @@ func TestSubscriptionLimits(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 	long := strings.Repeat("x", 4097)
-	expect(t, b, s, "SUBSCRIBE ok "+long, "-LIMIT channel: ", "PSUBSCRIBE "+long, "-LIMIT channel: ", "PUBLISH "+long+" m", "-LIMIT channel: ", "PUBSUB CHANNELS", "*0\r\n")
+	exectest.Expect(t, b, s, "SUBSCRIBE ok "+long, "-LIMIT channel: ", "PSUBSCRIBE "+long, "-LIMIT channel: ", "PUBLISH "+long+" m", "-LIMIT channel: ", "PUBSUB CHANNELS", "*0\r\n")
 	line, patterns := []string{"SUBSCRIBE"}, []string{"PSUBSCRIBE"}
 	for i := range 65_536 {
 		line = append(line, strconv.Itoa(i))
 	}
 	b.Do(t, s, line...)
-	expect(t, b, s, "SUBSCRIBE 1 2 3", frame("*", "subscribe", "1", 65_536), "SUBSCRIBE new", "-LIMIT subscriptions: ", "SSUBSCRIBE new", "-LIMIT subscriptions: ")
+	exectest.Expect(t, b, s, "SUBSCRIBE 1 2 3", exectest.Frame("*", "subscribe", "1", 65_536), "SUBSCRIBE new", "-LIMIT subscriptions: ", "SSUBSCRIBE new", "-LIMIT subscriptions: ")
 	if held := s.MemoryBytes(); held < 65_536*200 {
 		t.Errorf("%d bytes are on the account for its subscriptions", held)
 	}
@@ -200,11 +173,11 @@ func TestSubscriptionLimits(t *testing.T) {
 		patterns = append(patterns, fmt.Sprintf("%04d", i)+long[:4092])
 	}
 	b.Do(t, other, patterns...)
-	expect(t, b, other, "PSUBSCRIBE *", "-LIMIT patterns: ", "PUNSUBSCRIBE "+patterns[1], frame("*", "punsubscribe", patterns[1], 255), "PSUBSCRIBE *", frame("*", "psubscribe", "*", 256))
+	exectest.Expect(t, b, other, "PSUBSCRIBE *", "-LIMIT patterns: ", "PUNSUBSCRIBE "+patterns[1], exectest.Frame("*", "punsubscribe", patterns[1], 255), "PSUBSCRIBE *", exectest.Frame("*", "psubscribe", "*", 256))
 	b.Registry.Remove(s)
 	b.Registry.Remove(other)
 	third := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, third, "PUBSUB CHANNELS", "*0\r\n", "PUBSUB NUMPAT", ":0\r\n", "PUBLISH 1 m", ":0\r\n")
+	exectest.Expect(t, b, third, "PUBSUB CHANNELS", "*0\r\n", "PUBSUB NUMPAT", ":0\r\n", "PUBLISH 1 m", ":0\r\n")
 	b.Do(t, third, line...)
 }
 
@@ -219,12 +192,12 @@ func TestMessageToManyIsOne(t *testing.T) {
 		}
 		b.Do(t, many[i], "SUBSCRIBE", "c")
 	}
-	expect(t, b, publisher, "PUBLISH c "+strings.Repeat("m", 1<<20), fmt.Sprintf(":%d\r\n", len(many)))
+	exectest.Expect(t, b, publisher, "PUBLISH c "+strings.Repeat("m", 1<<20), fmt.Sprintf(":%d\r\n", len(many)))
 	if n := b.Registry.PushQueueBytes(); n < 2<<20 || n > 3<<20 {
 		t.Errorf("%d bytes wait", n)
 	}
 	for i, s := range many {
-		if got := pushed(s); len(got) < 1<<20 || got[0] != ">*"[i%2] {
+		if got := exectest.Pushed(s); len(got) < 1<<20 || got[0] != ">*"[i%2] {
 			t.Fatalf("session %d got %d bytes", i, len(got))
 		}
 	}
@@ -246,7 +219,7 @@ func TestSlowSubscriberIsDropped(t *testing.T) {
 	}
 	for range 40 {
 		b.Do(t, publisher, "PUBLISH", "c", strings.Repeat("m", 1<<20))
-		if got := pushed(quick); len(got) < 1<<20 {
+		if got := exectest.Pushed(quick); len(got) < 1<<20 {
 			t.Fatalf("got %d bytes", len(got))
 		}
 	}
@@ -264,9 +237,9 @@ func TestSlowSubscriberIsDropped(t *testing.T) {
 func TestPublishedBytesAreCharged(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{OutBytesPerSecond: hard(1000)})
+	exectest.SetLimits(t, b, &atollpb.Limits{OutBytesPerSecond: exectest.HardLimit(1000)})
 	b.Do(t, s, "SUBSCRIBE", "c")
-	expect(t, b, other, "PUBLISH c "+strings.Repeat("m", 10_000), ":1\r\n", "PUBLISH c m", "-LIMIT reply bytes per second")
+	exectest.Expect(t, b, other, "PUBLISH c "+strings.Repeat("m", 10_000), ":1\r\n", "PUBLISH c m", "-LIMIT reply bytes per second")
 }
 
 // TestOrderOfMessages: all subscribers get the messages of all channels in the same order, which preserves each publisher's order.
@@ -314,7 +287,7 @@ func TestOrderOfMessages(t *testing.T) {
 	all.Wait()
 	texts := make([][]string, len(listeners))
 	for i, s := range listeners {
-		for line := range strings.SplitSeq(pushed(s), "\r\n") {
+		for line := range strings.SplitSeq(exectest.Pushed(s), "\r\n") {
 			if strings.HasPrefix(line, "p") && line != "pmessage" {
 				texts[i] = append(texts[i], line)
 			}
@@ -345,19 +318,19 @@ func TestPublishInATransaction(t *testing.T) {
 	if want := "+OK\r\n" + strings.Repeat("+QUEUED\r\n", 3) + "*3\r\n+OK\r\n:2\r\n:1\r\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if got, want := pushed(s), frame(">", "message", "c", "1")+frame(">", "pmessage", "*", "c", "1")+frame(">", "smessage", "c", "2"); got != want {
+	if got, want := exectest.Pushed(s), exectest.Frame(">", "message", "c", "1")+exectest.Frame(">", "pmessage", "*", "c", "1")+exectest.Frame(">", "smessage", "c", "2"); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	expect(t, b, s, "WATCH k", "+OK")
-	expect(t, b, other, "SET k w", "+OK")
+	exectest.Expect(t, b, s, "WATCH k", "+OK")
+	exectest.Expect(t, b, other, "SET k w", "+OK")
 	b.Pipeline(t, s, []string{"MULTI"}, []string{"PUBLISH", "c", "3"}, []string{"EXEC"})
-	settle(t, b, func(a *atollpb.Namespace) { a.ReadOnly = true })
-	expect(t, b, other, "MULTI", "+OK", "PUBLISH c 4", "+QUEUED", "SET k x", "+QUEUED", "EXEC", "-EXECABORT ")
-	settle(t, b, func(*atollpb.Namespace) {})
-	expect(t, b, other, "MULTI", "+OK", "SET k x", "+QUEUED", "PUBLISH c 5", "+QUEUED")
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.ReadOnly = true })
+	exectest.Expect(t, b, other, "MULTI", "+OK", "PUBLISH c 4", "+QUEUED", "SET k x", "+QUEUED", "EXEC", "-EXECABORT ")
+	exectest.ChangeNamespace(t, b, func(*atollpb.Namespace) {})
+	exectest.Expect(t, b, other, "MULTI", "+OK", "SET k x", "+QUEUED", "PUBLISH c 5", "+QUEUED")
 	b.Node.Data.StopWrites(store.Quiesced)
-	expect(t, b, other, "EXEC", "-EXECABORT ")
-	if got := pushed(s); got != "" {
+	exectest.Expect(t, b, other, "EXEC", "-EXECABORT ")
+	if got := exectest.Pushed(s); got != "" {
 		t.Errorf("of transactions that have not happened %q was sent", got)
 	}
 }
@@ -391,5 +364,31 @@ func TestHostilePatterns(t *testing.T) {
 	}
 	if got := b.Executor.PatternBudgetExceeded(); got != 1 {
 		t.Errorf("%d messages have met the bound", got)
+	}
+}
+
+func TestMPublish(t *testing.T) {
+	b, s, subscriber := exectest.WithRules(t, exectest.ExampleRules)
+	b.Do(t, subscriber, "SUBSCRIBE", "events.a", "other")
+	exectest.Expect(t, b, s, "MPUBLISH events.a 1 2", ":2", "MPUBLISH other events.a", exectest.DeniedChannel,
+		"MPUBLISH events.a"+strings.Repeat(" m", 10_001), "-ERR MPUBLISH takes at most 10000 messages", "MPUBLISH events.b"+strings.Repeat(" m", 10_000), ":0",
+		"MULTI", "+OK", "MPUBLISH events.a 3 4", "+QUEUED", "EXEC", "*1\r\n:2", "EVAL return(redis.call('MPUBLISH','events.a',5,6)) 0", ":2")
+	exectest.Expect(t, b, b.Session(t, commandtest.AReadSecret), "MPUBLISH events.a m", "-NOPERM")
+	exectest.Expect(t, b, b.Session(t, commandtest.BWriteSecret), "MPUBLISH events.a m", ":0")
+	var want strings.Builder
+	for i := range 6 {
+		want.WriteString(exectest.Frame("*", "message", "events.a", fmt.Sprint(1+i)))
+	}
+	if got := exectest.Pushed(subscriber); got != want.String() {
+		t.Errorf("the subscriber got %q, want %q", got, want.String())
+	}
+}
+
+func TestQueuedMPublishCountsItsMessages(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	exectest.Expect(t, b, s, "MULTI", "+OK", "MPUBLISH c"+strings.Repeat(" m", 10_000), "+QUEUED")
+	if held := s.MemoryBytes(); held < 10_000*new(command.Message).Size() {
+		t.Errorf("the session counts %d bytes", held)
 	}
 }

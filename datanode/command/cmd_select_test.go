@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 )
 
 // In a namespace that ignores SELECT, clients stay in database 0, as in Kvrocks, and no command can move data into another database.
@@ -38,7 +39,7 @@ func TestIgnoredSelect(t *testing.T) {
 		{[]string{"SWAPDB", "0", "3"}, noSuchDB},
 		{[]string{"EVAL", "return redis.pcall('MOVE', KEYS[1], 3)", "1", "k"}, noSuchDB},
 		{[]string{"IMPORT", "BEGIN", "i", "", "0"}, "+OK\r\n"},
-		{[]string{"IMPORT", "LOAD", "i", "0", "1", "REDIS", "NEW", "3", "lost", "0", form0("x")}, noImport},
+		{[]string{"IMPORT", "LOAD", "i", "0", "1", "REDIS", "NEW", "3", "lost", "0", exectest.RDBString("x")}, noImport},
 		{[]string{"IMPORT", "APPLY", "i", "0", "1", "STRICT", "3", "3", "SET", "lost", "x"}, noImport},
 		{[]string{"IMPORT", "APPLY", "i", "0", "1", "STRICT", "0", "3", "SWAPDB", "0", "3"}, "-IMPORTAT 0 " + noSuchDB[1:]},
 		{[]string{"DBSIZE"}, ":2\r\n"},

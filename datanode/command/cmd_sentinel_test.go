@@ -11,42 +11,15 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// groupOf returns a view in which the group has nodes at these addresses. The first is the primary, and self is the address of the node
-// under test.
-func groupOf(revision uint64, self string, addresses ...string) *atollpb.ViewFrame {
-	f := commandtest.FullView(revision)
-	f.Nodes, f.Groups[0].Primary = nil, ""
-	for i, a := range addresses {
-		id := "node at " + a
-		if a == self {
-			id = commandtest.NodeID
-		}
-		f.Nodes = append(f.Nodes, &atollpb.Node{Id: id, RespAddr: a, ClusterAddr: "127.0.0.1:7379"})
-		if i == 0 {
-			f.Groups[0].Primary = id
-		} else {
-			f.Groups[0].Replicas = append(f.Groups[0].Replicas, id)
-		}
-	}
-	return f
-}
-
-// from opens a session for a client at the address remote. If sentinel is true, the client has connected to a Sentinel port.
-func from(t *testing.T, b *commandtest.Bench, remote string, sentinel bool) *memoryServer {
-	t.Helper()
-	s := b.Registry.Open(command.Peer{Remote: remote, Local: "192.0.2.2:26379", Sentinel: sentinel}, 0, time.Now(), nil)
-	t.Cleanup(func() { b.Registry.Remove(s) })
-	return &memoryServer{tb: t, bench: b, session: s}
-}
-
 // same sends a command and compares the formatted reply with want.
 func same(t *testing.T, c compare.Conn, command, want string) {
 	t.Helper()
-	if got := answer(t, c, strings.Fields(command)...).String(); got != want {
+	if got := exectest.Answer(t, c, strings.Fields(command)...).String(); got != want {
 		t.Errorf("%s: got\n%s\nwant\n%s", command, got, want)
 	}
 }
@@ -59,15 +32,15 @@ const (
 // TestSentinelWithoutToken: a client without a Sentinel password can discover the primary and the replicas, and nothing else.
 func TestSentinelWithoutToken(t *testing.T) {
 	b := commandtest.New(t)
-	b.InstallView(t, groupOf(101, nodeA, nodeA, nodeB, nodeC))
-	c := from(t, b, "192.0.2.9:1", false)
+	b.InstallView(t, exectest.GroupOf(101, nodeA, nodeA, nodeB, nodeC))
+	c := exectest.ConnectFrom(t, b, "192.0.2.9:1", false)
 	for _, name := range []string{"mymaster", "whatever"} {
 		same(t, c, "SENTINEL get-master-addr-by-name "+name, "array of 2\n  \"10.0.0.1\"\n  \"6379\"")
 	}
-	if got := answer(t, c, "SENTINEL", "masters").List; len(got) != 1 || got[0].List[1].Text != "mymaster" {
+	if got := exectest.Answer(t, c, "SENTINEL", "masters").List; len(got) != 1 || got[0].List[1].Text != "mymaster" {
 		t.Errorf("masters: %v", got)
 	}
-	if got := answer(t, c, "SENTINEL", "replicas", "x").List; len(got) != 2 || got[1].List[3].Text != "fd00::3" {
+	if got := exectest.Answer(t, c, "SENTINEL", "replicas", "x").List; len(got) != 2 || got[1].List[3].Text != "fd00::3" {
 		t.Errorf("replicas: %v", got)
 	}
 	for _, line := range []string{
@@ -86,9 +59,9 @@ func TestSentinelWithoutToken(t *testing.T) {
 func TestSentinelNames(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{SentinelNames: []string{"cache", "queue"}})
 	for secret, want := range map[string]string{"": "cache queue", commandtest.AReadSecret: "cache queue a", commandtest.AdminSecret: "cache queue"} {
-		c := &memoryServer{tb: t, bench: b, session: b.Session(t, secret)}
+		c := &exectest.MemoryServer{TB: t, Bench: b, Session: b.Session(t, secret)}
 		var names []string
-		for _, m := range answer(t, c, "SENTINEL", "MASTERS").List {
+		for _, m := range exectest.Answer(t, c, "SENTINEL", "MASTERS").List {
 			names = append(names, m.List[1].Text)
 		}
 		if got := strings.Join(names, " "); got != want {
@@ -100,11 +73,11 @@ func TestSentinelNames(t *testing.T) {
 func TestSentinelToken(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{SentinelToken: true})
 	for _, sentinel := range []bool{false, true} {
-		c := from(t, b, "192.0.2.9:1", sentinel)
+		c := exectest.ConnectFrom(t, b, "192.0.2.9:1", sentinel)
 		same(t, c, "SENTINEL get-master-addr-by-name x", noAuth)
 		same(t, c, "SUBSCRIBE +switch-master", noAuth)
 		for _, line := range []string{"HELLO", "HELLO 3", "PING", "PSUBSCRIBE *", "CLIENT SETNAME x"} {
-			if got := answer(t, c, strings.Fields(line)...); !strings.HasPrefix(got.Text, "NOAUTH") {
+			if got := exectest.Answer(t, c, strings.Fields(line)...); !strings.HasPrefix(got.Text, "NOAUTH") {
 				t.Errorf("%s: %v", line, got)
 			}
 		}
@@ -117,13 +90,13 @@ func TestSentinelToken(t *testing.T) {
 // commands, so a data port refuses that command for this client.
 func TestSentinelIsNoServerToStackExchange(t *testing.T) {
 	b := commandtest.New(t)
-	b.InstallView(t, groupOf(101, nodeA, nodeA, nodeB))
+	b.InstallView(t, exectest.GroupOf(101, nodeA, nodeA, nodeB))
 	for _, who := range []string{"CLIENT SETINFO lib-name SE.Redis", "CLIENT SETNAME host(SE.Redis-v2.6.122.38350)"} {
 		for _, sentinel := range []bool{false, true} {
-			c := from(t, b, "192.0.2.9:1", sentinel)
+			c := exectest.ConnectFrom(t, b, "192.0.2.9:1", sentinel)
 			same(t, c, "AUTH "+commandtest.AWriteSecret, "OK")
 			same(t, c, who, "OK")
-			if got := answer(t, c, "SENTINEL", "MASTERS"); (got.Kind == '*') != sentinel {
+			if got := exectest.Answer(t, c, "SENTINEL", "MASTERS"); (got.Kind == '*') != sentinel {
 				t.Errorf("%s, on a port of Sentinel's %v: %v", who, sentinel, got)
 			}
 			same(t, c, "SENTINEL SENTINELS x", "array of 0")
@@ -134,14 +107,14 @@ func TestSentinelIsNoServerToStackExchange(t *testing.T) {
 // TestSentinelPort: a Sentinel port needs no token and has no data commands.
 func TestSentinelPort(t *testing.T) {
 	b := commandtest.New(t)
-	c := from(t, b, "192.0.2.9:1", true)
+	c := exectest.ConnectFrom(t, b, "192.0.2.9:1", true)
 	same(t, c, "PING", "PONG")
 	same(t, c, "ROLE", "array of 2\n  \"sentinel\"\n  array of 1\n    \"mymaster\"")
 	same(t, c, "CLIENT SETNAME x", "OK")
 	same(t, c, "CLIENT TRACKING ON OPTIN", "OK")
 	same(t, c, "CLIENT LIST", noAuth)
 	same(t, c, "GET k", "(error) ERR unknown command 'GET', with args beginning with: 'k' ")
-	if got := answer(t, c, "HELLO", "3"); got.Kind != '%' || !strings.Contains(got.String(), `"sentinel"`) {
+	if got := exectest.Answer(t, c, "HELLO", "3"); got.Kind != '%' || !strings.Contains(got.String(), `"sentinel"`) {
 		t.Errorf("HELLO: %v", got)
 	}
 	_, info := infoFields(t, c)
@@ -153,29 +126,29 @@ func TestSentinelPort(t *testing.T) {
 }
 
 // heard returns a session's queued push messages, with spaces in place of line breaks.
-func heard(s *command.Session) string { return strings.Join(strings.Fields(pushed(s)), " ") }
+func heard(s *command.Session) string { return strings.Join(strings.Fields(exectest.Pushed(s)), " ") }
 
 // TestSwitchMaster changes the primary. Each subscriber gets +switch-master for the default name and for the name that a connection from
 // its host has asked about, but not for other clients' names.
 func TestSwitchMaster(t *testing.T) {
 	b := commandtest.New(t)
-	b.InstallView(t, groupOf(101, nodeA, nodeA, nodeB))
+	b.InstallView(t, exectest.GroupOf(101, nodeA, nodeA, nodeB))
 	b.Executor.HandleTopologyChanges(b.Node.Views.Current())
 	listen := func(remote, secret, name string) *command.Session {
-		asks, listens := from(t, b, remote+":1", false), from(t, b, remote+":2", false)
-		for _, c := range []*memoryServer{asks, listens} {
+		asks, listens := exectest.ConnectFrom(t, b, remote+":1", false), exectest.ConnectFrom(t, b, remote+":2", false)
+		for _, c := range []*exectest.MemoryServer{asks, listens} {
 			if secret != "" {
 				same(t, c, "AUTH "+secret, "OK")
 			}
 		}
-		answer(t, asks, "SENTINEL", "get-master-addr-by-name", name)
-		answer(t, listens, "SUBSCRIBE", "+switch-master")
-		return listens.session
+		exectest.Answer(t, asks, "SENTINEL", "get-master-addr-by-name", name)
+		exectest.Answer(t, listens, "SUBSCRIBE", "+switch-master")
+		return listens.Session
 	}
 	listeners := map[string]*command.Session{
 		"shop": listen("192.0.2.1", "", "shop"), "bank": listen("192.0.2.2", "", "bank"), "own": listen("192.0.2.3", commandtest.AReadSecret, "own"),
 	}
-	b.InstallView(t, groupOf(102, nodeA, nodeB, nodeA))
+	b.InstallView(t, exectest.GroupOf(102, nodeA, nodeB, nodeA))
 	b.Executor.HandleTopologyChanges(b.Node.Views.Current())
 	for name, s := range listeners {
 		got := heard(s)
@@ -186,7 +159,7 @@ func TestSwitchMaster(t *testing.T) {
 			}
 		}
 	}
-	b.InstallView(t, groupOf(103, nodeA, nodeB, nodeA)) // the primary stays the same
+	b.InstallView(t, exectest.GroupOf(103, nodeA, nodeB, nodeA)) // the primary stays the same
 	b.Executor.HandleTopologyChanges(b.Node.Views.Current())
 	for name, s := range listeners {
 		if got := heard(s); got != "" {
@@ -198,8 +171,8 @@ func TestSwitchMaster(t *testing.T) {
 // TestSentinelAnnouncesReplicas checks the events that make rueidis choose another replica.
 func TestSentinelAnnouncesReplicas(t *testing.T) {
 	b := commandtest.New(t)
-	c := from(t, b, "192.0.2.9:1", true)
-	answer(t, c, "PSUBSCRIBE", "*")
+	c := exectest.ConnectFrom(t, b, "192.0.2.9:1", true)
+	exectest.Answer(t, c, "PSUBSCRIBE", "*")
 	for i, step := range []struct {
 		nodes []string
 		want  string
@@ -208,9 +181,9 @@ func TestSentinelAnnouncesReplicas(t *testing.T) {
 		{[]string{nodeA, nodeB, nodeC}, "+slave slave [fd00::3]:6379 fd00::3 6379 @ mymaster 10.0.0.1 6379"},
 		{[]string{nodeA, nodeC}, "+sdown slave 10.0.0.2:6380 10.0.0.2 6380 @ mymaster 10.0.0.1 6379"},
 	} {
-		b.InstallView(t, groupOf(uint64(101+i), nodeA, step.nodes...))
+		b.InstallView(t, exectest.GroupOf(uint64(101+i), nodeA, step.nodes...))
 		b.Executor.HandleTopologyChanges(b.Node.Views.Current())
-		got := heard(c.session)
+		got := heard(c.Session)
 		if channel, text, _ := strings.Cut(step.want, " "); !strings.Contains(got, channel) || !strings.Contains(got, text) || (step.want == "") != (got == "") {
 			t.Errorf("with %v: %q, want %q", step.nodes, got, step.want)
 		}
@@ -220,15 +193,15 @@ func TestSentinelAnnouncesReplicas(t *testing.T) {
 // TestAnonymousClientsLearnNothing: the commands that need no token reveal nothing about tenants' messages or the node's disk.
 func TestAnonymousClientsLearnNothing(t *testing.T) {
 	b := commandtest.New(t)
-	c := from(t, b, "192.0.2.9:1", false)
-	answer(t, c, "HELLO", "3")
-	if got := answer(t, c, "PSUBSCRIBE", "*"); got.Kind == '-' {
+	c := exectest.ConnectFrom(t, b, "192.0.2.9:1", false)
+	exectest.Answer(t, c, "HELLO", "3")
+	if got := exectest.Answer(t, c, "PSUBSCRIBE", "*"); got.Kind == '-' {
 		t.Fatal(got)
 	}
 	for _, secret := range []string{commandtest.AWriteSecret, commandtest.DefaultSecret, commandtest.AdminSecret} {
-		expect(t, b, b.Session(t, secret), "PUBLISH news secret", ":0", "PUBLISH +switch-master forged", ":0")
+		exectest.Expect(t, b, b.Session(t, secret), "PUBLISH news secret", ":0", "PUBLISH +switch-master forged", ":0")
 	}
-	if got := heard(c.session); got != "" {
+	if got := heard(c.Session); got != "" {
 		t.Errorf("it is sent %q", got)
 	}
 	b.Node.Data.SetReadOnlyIfCorrupt(store.Damage{Err: store.ErrDamage})
@@ -254,13 +227,13 @@ func TestReplicaAsSentinel(t *testing.T) {
 		"the primary has no lease":       {command.Facts{SourceUp: true, Roster: roster(false, true)}, -1},
 	} {
 		b := commandtest.New(t)
-		b.InstallView(t, groupOf(101, nodeB, nodeA, nodeB, nodeC))
+		b.InstallView(t, exectest.GroupOf(101, nodeB, nodeA, nodeB, nodeC))
 		b.Node.OnFacts = func(f *command.Facts) {
 			f.SourceUp, f.Roster, f.ViewAge = tt.facts.SourceUp, tt.facts.Roster, tt.facts.ViewAge
 		}
-		c, up := from(t, b, "192.0.2.9:1", false), -1
-		if len(answer(t, c, "SENTINEL", "get-master-addr-by-name", "x").List) > 0 {
-			up = 2 - strings.Count(answer(t, c, "SENTINEL", "replicas", "x").String(), "s_down")
+		c, up := exectest.ConnectFrom(t, b, "192.0.2.9:1", false), -1
+		if len(exectest.Answer(t, c, "SENTINEL", "get-master-addr-by-name", "x").List) > 0 {
+			up = 2 - strings.Count(exectest.Answer(t, c, "SENTINEL", "replicas", "x").String(), "s_down")
 		}
 		if up != tt.up {
 			t.Errorf("%s: %d replicas are offered, want %d", name, up, tt.up)
@@ -273,16 +246,16 @@ func TestReplicaAsSentinel(t *testing.T) {
 func TestAnonymousClientsAreBounded(t *testing.T) {
 	b := commandtest.New(t)
 	for i := range 5000 {
-		c := from(t, b, net.JoinHostPort(fmt.Sprintf("10.1.%d.%d", i/256, i%256), "1"), false)
-		answer(t, c, "SENTINEL", "get-master-addr-by-name", "x")
+		c := exectest.ConnectFrom(t, b, net.JoinHostPort(fmt.Sprintf("10.1.%d.%d", i/256, i%256), "1"), false)
+		exectest.Answer(t, c, "SENTINEL", "get-master-addr-by-name", "x")
 	}
 	if n := b.Executor.AnonymousHosts(); n == 0 || n > 4096 {
 		t.Errorf("%d hosts are remembered", n)
 	}
-	c := from(t, b, "192.0.2.9:1", true)
+	c := exectest.ConnectFrom(t, b, "192.0.2.9:1", true)
 	for i := range 65 {
 		want := i < 64
-		if got := answer(t, c, "SUBSCRIBE", fmt.Sprint(i)); (got.Kind != '-') != want {
+		if got := exectest.Answer(t, c, "SUBSCRIBE", fmt.Sprint(i)); (got.Kind != '-') != want {
 			t.Fatalf("subscription %d: %v", i+1, got)
 		}
 	}
@@ -291,7 +264,7 @@ func TestAnonymousClientsAreBounded(t *testing.T) {
 // TestFailover checks the arguments and errors of FAILOVER. TO identifies the new primary by its client address.
 func TestFailover(t *testing.T) {
 	b := commandtest.New(t)
-	b.InstallView(t, groupOf(101, nodeA, nodeA, nodeB, nodeC))
+	b.InstallView(t, exectest.GroupOf(101, nodeA, nodeA, nodeB, nodeC))
 	var got command.Switchover
 	b.Node.OnHandOver = func(call command.Switchover) (string, error) {
 		got = call
@@ -305,32 +278,32 @@ func TestFailover(t *testing.T) {
 		"FAILOVER TIMEOUT 9223372036854775807":  {Timeout: 24 * time.Hour},
 	} {
 		want.TokenID, want.Client = "t-admin", "192.0.2.1:1"
-		if expect(t, b, admin, line, "+OK"); got != want {
+		if exectest.Expect(t, b, admin, line, "+OK"); got != want {
 			t.Errorf("%s: %+v, want %+v", line, got, want)
 		}
 	}
-	expect(t, b, admin, "MULTI", "+OK", "FAILOVER", "+QUEUED", "EXEC", "*1\r\n-ERR Command not allowed inside a transaction",
+	exectest.Expect(t, b, admin, "MULTI", "+OK", "FAILOVER", "+QUEUED", "EXEC", "*1\r\n-ERR Command not allowed inside a transaction",
 		"FAILOVER TO 10.0.0.2 6380 TIMEOUT 1 FORCE", "-ERR FAILOVER FORCE is not supported")
 	for want, answer := range map[string]struct {
 		refused string
 		err     error
 	}{"-ERR no other node": {"no other node is both in sync and reachable", nil}, "-MAYBE ": {"", io.ErrUnexpectedEOF}, "-ERR the metadata service can't": {"", command.ErrNotForwarded}} {
 		b.Node.OnHandOver = func(command.Switchover) (string, error) { return answer.refused, answer.err }
-		expect(t, b, admin, "FAILOVER", want)
+		exectest.Expect(t, b, admin, "FAILOVER", want)
 	}
 	b.Node.OnHandOver = nil
 	b.Node.SetReplica(true)
-	expect(t, b, admin, "FAILOVER", "-ERR FAILOVER is not valid when server is a replica.", "FAILOVER TO 10.0.0.2 6380", "-ERR the metadata service can't")
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "FAILOVER", "-ERR admin permission required")
+	exectest.Expect(t, b, admin, "FAILOVER", "-ERR FAILOVER is not valid when server is a replica.", "FAILOVER TO 10.0.0.2 6380", "-ERR the metadata service can't")
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "FAILOVER", "-ERR admin permission required")
 }
 
 // TestPingAfterRefusedToken: `redis-cli -a TOKEN ping` goes on after a refused AUTH, and health checks rely on its reply.
 func TestPingAfterRefusedToken(t *testing.T) {
 	b := commandtest.New(t)
 	for _, attempt := range []string{"AUTH wrong", "HELLO 2 AUTH default wrong"} {
-		c := from(t, b, "192.0.2.9:1", false)
+		c := exectest.ConnectFrom(t, b, "192.0.2.9:1", false)
 		same(t, c, "PING", "PONG")
-		answer(t, c, strings.Fields(attempt)...)
+		exectest.Answer(t, c, strings.Fields(attempt)...)
 		same(t, c, "PING", noAuth)
 		same(t, c, "AUTH "+commandtest.AReadSecret, "OK")
 		same(t, c, "RESET", "RESET")
@@ -342,7 +315,7 @@ func TestPingAfterRefusedToken(t *testing.T) {
 // was told in between that the replica is up must get +sdown.
 func TestSentinelEventsFollowReplies(t *testing.T) {
 	b := commandtest.New(t)
-	b.InstallView(t, groupOf(101, nodeB, nodeA, nodeB, nodeC))
+	b.InstallView(t, exectest.GroupOf(101, nodeB, nodeA, nodeB, nodeC))
 	serving := false
 	b.Node.OnFacts = func(f *command.Facts) {
 		f.SourceUp = true
@@ -355,14 +328,14 @@ func TestSentinelEventsFollowReplies(t *testing.T) {
 	b.Executor.HandleTopologyChanges(b.Node.Views.Current())
 
 	serving = true
-	c := from(t, b, "192.0.2.9:1", true)
-	if got := answer(t, c, "SENTINEL", "replicas", "mymaster").String(); strings.Contains(got, "s_down") {
+	c := exectest.ConnectFrom(t, b, "192.0.2.9:1", true)
+	if got := exectest.Answer(t, c, "SENTINEL", "replicas", "mymaster").String(); strings.Contains(got, "s_down") {
 		t.Fatalf("a replica is reported down: %s", got)
 	}
-	answer(t, c, "SUBSCRIBE", "+sdown")
+	exectest.Answer(t, c, "SUBSCRIBE", "+sdown")
 	serving = false
 	b.Executor.HandleTopologyChanges(b.Node.Views.Current())
-	if got := heard(c.session); !strings.Contains(got, nodeC) {
+	if got := heard(c.Session); !strings.Contains(got, nodeC) {
 		t.Errorf("got %q, want +sdown for %s", got, nodeC)
 	}
 }

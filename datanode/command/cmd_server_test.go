@@ -9,14 +9,15 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // TestConfigSetAsRedis compares an admin's replies with those of redis-server. The transcripts can't, because they use tenant sessions.
 func TestConfigSetAsRedis(t *testing.T) {
 	redis := compare.Redis(t)()
-	m := &memoryServer{tb: t, bench: commandtest.New(t)}
-	m.session = m.bench.Session(t, commandtest.AdminSecret)
+	m := &exectest.MemoryServer{TB: t, Bench: commandtest.New(t)}
+	m.Session = m.Bench.Session(t, commandtest.AdminSecret)
 	for _, line := range []string{
 		"CONFIG SET a b", "CONFIG SET a b c", "CONFIG SET slowlog-max-len -1", "CONFIG SET slowlog-max-len x",
 		"CONFIG SET slowlog-log-slower-than -2", "CONFIG SET slowlog-log-slower-than 1x", "CONFIG SET SLOWLOG-max-len 1 slowlog-MAX-len 2",
@@ -85,7 +86,7 @@ func TestSlowLogEntries(t *testing.T) {
 	if strings.Contains(got, "nosuch") || strings.Contains(got, "secret") {
 		t.Errorf("the slow log has what it mustn't: %q", got)
 	}
-	play(t, b, s, []exchange{
+	exectest.Play(t, b, s, []exectest.Exchange{
 		{"SLOWLOG LEN", ":7\r\n"}, {"SLOWLOG RESET", "+OK\r\n"}, {"SLOWLOG GET 1", "*1\r\n*6\r\n:8\r\n…"},
 	})
 }
@@ -131,12 +132,12 @@ func TestSlowLogIsBounded(t *testing.T) {
 	for range 10 {
 		b.Do(t, s, "PING")
 	}
-	play(t, b, s, []exchange{{"SLOWLOG LEN", ":3\r\n"}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"SLOWLOG LEN", ":3\r\n"}})
 	b.Do(t, admin, "CONFIG", "SET", "slowlog-log-slower-than", "-1")
 	b.Do(t, s, "SLOWLOG", "RESET")
-	play(t, b, s, []exchange{{"PING", "+PONG\r\n"}, {"SLOWLOG LEN", ":0\r\n"}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"PING", "+PONG\r\n"}, {"SLOWLOG LEN", ":0\r\n"}})
 	b.Do(t, admin, "CONFIG", "SET", "slowlog-log-slower-than", "0", "slowlog-max-len", "0")
-	play(t, b, s, []exchange{{"PING", "+PONG\r\n"}, {"SLOWLOG LEN", ":0\r\n"}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"PING", "+PONG\r\n"}, {"SLOWLOG LEN", ":0\r\n"}})
 }
 
 // ticking advances the elapsed-time clock by step on every read.
@@ -172,7 +173,7 @@ func TestLatencyEvents(t *testing.T) {
 	clock(b) // the history has one sample for each second
 	admin, s, other := b.Session(t, commandtest.AdminSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
 	ticking(b, 30*time.Millisecond)
-	play(t, b, s, []exchange{{"GET k", "$-1\r\n"}, {"LATENCY LATEST", "*0\r\n"}, {"LATENCY DOCTOR", "$…"}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"GET k", "$-1\r\n"}, {"LATENCY LATEST", "*0\r\n"}, {"LATENCY DOCTOR", "$…"}})
 	b.Do(t, admin, "CONFIG", "SET", "latency-monitor-threshold", "25")
 	b.Do(t, s, "GET", "k")
 	b.Do(t, s, "KEYS", "*")
@@ -193,8 +194,8 @@ func TestLatencyEvents(t *testing.T) {
 		t.Errorf("the node's events are %q", got)
 	}
 	ticking(b, 0) // or LATENCY itself would cause a latency event
-	play(t, b, other, []exchange{{"LATENCY LATEST", "*0\r\n"}, {"LATENCY RESET", ":0\r\n"}})
-	play(t, b, s, []exchange{{"LATENCY RESET command nosuch", ":1\r\n"}, {"LATENCY RESET", ":1\r\n"}})
+	exectest.Play(t, b, other, []exectest.Exchange{{"LATENCY LATEST", "*0\r\n"}, {"LATENCY RESET", ":0\r\n"}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"LATENCY RESET command nosuch", ":1\r\n"}, {"LATENCY RESET", ":1\r\n"}})
 }
 
 func TestACLShowsTokens(t *testing.T) {
@@ -202,7 +203,7 @@ func TestACLShowsTokens(t *testing.T) {
 	admin, s, own := b.Session(t, commandtest.AdminSecret), b.Session(t, commandtest.AReadSecret), b.Session(t, commandtest.DefaultSecret)
 	const ro = "user t-a-ro on ~* &* -@all +@read +@pubsub -publish -spublish +@connection +@transaction"
 	const rw = "user t-a-rw on ~* &* -@all +@read +@write +@pubsub +@connection +@transaction"
-	play(t, b, s, []exchange{
+	exectest.Play(t, b, s, []exectest.Exchange{
 		{"ACL WHOAMI", "$6\r\nt-a-ro\r\n"},
 		{"ACL USERS", "*2\r\n$6\r\nt-a-ro\r\n$6\r\nt-a-rw\r\n"},
 		{"ACL GETUSER t-b-rw", "$-1\r\n"}, {"ACL GETUSER t-a-rw", "*12\r\n$5\r\nflags\r\n*1\r\n$2\r\non\r\n…"},
@@ -234,7 +235,7 @@ func TestACLShowsTokens(t *testing.T) {
 		t.Fatal("the view with the new tokens was not installed")
 	}
 	// Viewer and operator tokens are only for the admin API. AUTH doesn't accept them.
-	play(t, b, admin, []exchange{{"AUTH " + viewerSecret, "-WRONGPASS…"}, {"AUTH " + operatorSecret, "-WRONGPASS…"},
+	exectest.Play(t, b, admin, []exectest.Exchange{{"AUTH " + viewerSecret, "-WRONGPASS…"}, {"AUTH " + operatorSecret, "-WRONGPASS…"},
 		{"ACL USERS", "*3\r\n$7\r\ndefault\r\n$7\r\nt-admin\r\n$9\r\nt-default\r\n"},
 		{"ACL GETUSER t-viewer", "$-1\r\n"}, {"ACL DRYRUN t-operator get k", "-ERR User 't-operator' not found\r\n"}})
 	if got := b.Do(t, s, "ACL", "CAT", "admin"); !strings.Contains(got, "$7\r\nmonitor\r\n") || strings.Contains(got, "$3\r\nget\r\n") {
@@ -246,13 +247,13 @@ func TestRoleAndMemoryOfATenant(t *testing.T) {
 	b := commandtest.New(t)
 	s, admin := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AdminSecret)
 	b.Do(t, s, "SET", "k", strings.Repeat("v", 1000))
-	play(t, b, s, []exchange{
+	exectest.Play(t, b, s, []exectest.Exchange{
 		{"ROLE", "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n"}, {"MEMORY USAGE k", ":1033\r\n"}, {"MEMORY USAGE k SAMPLES 0", ":1033\r\n"},
 		{"MEMORY PURGE", "-ERR admin permission…"}, {"MEMORY DOCTOR", "$…"}, {"MEMORY STATS", "*28\r\n$14\r\npeak.allocated\r\n…"},
 	})
-	play(t, b, admin, []exchange{{"MEMORY PURGE", "+OK\r\n"}, {"MEMORY MALLOC-STATS", "$…"}, {"DEBUG SLEEP 0.001", "+OK\r\n"},
+	exectest.Play(t, b, admin, []exectest.Exchange{{"MEMORY PURGE", "+OK\r\n"}, {"MEMORY MALLOC-STATS", "$…"}, {"DEBUG SLEEP 0.001", "+OK\r\n"},
 		{"DEBUG SLEEP 3601", "-ERR the number of seconds to sleep must be between 0 and 3600\r\n"}, {"DEBUG SLEEP nan", "-ERR the number of seconds…"}, {"DEBUG OBJECT k", "-ERR DEBUG is not supported…"},
 		{"SHUTDOWN", "-ERR SHUTDOWN is not available…"}, {"BGREWRITEAOF", "-ERR BGREWRITEAOF is not supported…"}, {"LASTSAVE", ":…"}})
 	b.Node.SetReplica(true)
-	play(t, b, s, []exchange{{"ROLE", "*5\r\n$5\r\nslave\r\n$9\r\n127.0.0.1\r\n:6379\r\n$7\r\nconnect\r\n:-1\r\n"}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"ROLE", "*5\r\n$5\r\nslave\r\n$9\r\n127.0.0.1\r\n:6379\r\n$7\r\nconnect\r\n:-1\r\n"}})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
@@ -22,7 +23,7 @@ func TestDataVersion(t *testing.T) {
 	s := b.Session(t, commandtest.AWriteSecret)
 	field := regexp.MustCompile(`namespace_data_version:\d+`)
 	state := func() (version, content string) {
-		_, file := synced(t, b, s, "SYNC")
+		_, file := exectest.Synced(t, b, s, "SYNC")
 		_, content, _ = strings.Cut(file[:len(file)-8], "ctime") // The time and the checksum vary.
 		return field.FindString(b.Do(t, s, "INFO", "namespace")), content[11:]
 	}
@@ -85,16 +86,16 @@ func TestLinkEndsWithFirstWrite(t *testing.T) {
 					t.Errorf("%s: %s is %v", tt.handshake, what, got)
 				}
 			}
-			expect(t, b, writer, "SET brief v PX 100", "+OK", "SET k 1", "+OK")
+			exectest.Expect(t, b, writer, "SET brief v PX 100", "+OK", "SET k 1", "+OK")
 			link, _ := connect(tt.handshake)
-			expect(t, b, b.Session(t, commandtest.BWriteSecret), "SET k 1", "+OK")
+			exectest.Expect(t, b, b.Session(t, commandtest.BWriteSecret), "SET k 1", "+OK")
 			time.Sleep(10 * time.Second)
-			expect(t, b, writer, "DBSIZE", ":1")
+			exectest.Expect(t, b, writer, "DBSIZE", ":1")
 			check("closed after an expiry and a neighbour's write", closed.Load(), false)
 			check("pinged", strings.Contains(b.Do(t, link, "REPLCONF", "ACK", "0"), "PING"), tt.refused)
 
 			link.SetUnsentBytes(1)
-			expect(t, b, writer, "SET k 2", "+OK")
+			exectest.Expect(t, b, writer, "SET k 2", "+OK")
 			time.Sleep(time.Second)
 			check("closed before the end of the file", closed.Load(), false)
 			link.SetUnsentBytes(0)

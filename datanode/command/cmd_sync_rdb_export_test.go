@@ -2,42 +2,18 @@ package command_test
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
-	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
-
-// synced sends SYNC or PSYNC. It returns the text before the RDB file's length or EOF marker, and the file.
-func synced(t *testing.T, b *commandtest.Bench, s *command.Session, words ...string) (before, file string) {
-	t.Helper()
-	reply := b.Do(t, s, words...)
-	before, rest, ok := strings.Cut(reply, "$")
-	head, rest, _ := strings.Cut(rest, "\r\n")
-	if mark, marked := strings.CutPrefix(head, "EOF:"); marked {
-		file, marked = strings.CutSuffix(rest, mark)
-		ok = ok && marked && len(mark) == 40
-	} else {
-		n, err := strconv.Atoi(head)
-		file, ok = rest, ok && err == nil && n == len(rest)
-	}
-	if !ok {
-		t.Fatalf("%v answers %.200q", words, reply)
-	}
-	return before, file
-}
 
 // manyCommands returns commands that create small and large keys of all types, some with a TTL, and that use all databases.
 func manyCommands() (list [][]string) {
@@ -89,12 +65,12 @@ func TestSyncLoads(t *testing.T) {
 	}
 	b.Do(t, other, "SET", "of", "b")
 	reader := b.Session(t, commandtest.AReadSecret)
-	_, file := synced(t, b, reader, "SYNC")
-	expect(t, b, reader, "REPLCONF capa eof", "+OK", "REPLCONF rdb-only 1", "+OK")
-	if _, marked := synced(t, b, reader, "SYNC"); len(marked) != len(file) {
+	_, file := exectest.Synced(t, b, reader, "SYNC")
+	exectest.Expect(t, b, reader, "REPLCONF capa eof", "+OK", "REPLCONF rdb-only 1", "+OK")
+	if _, marked := exectest.Synced(t, b, reader, "SYNC"); len(marked) != len(file) {
 		t.Errorf("with a mark the file has %d bytes, else %d", len(marked), len(file))
 	}
-	if before, _ := synced(t, b, reader, "PSYNC", "?", "-1"); !strings.HasPrefix(before, "+FULLRESYNC ") || len(strings.Fields(before)) != 3 {
+	if before, _ := exectest.Synced(t, b, reader, "PSYNC", "?", "-1"); !strings.HasPrefix(before, "+FULLRESYNC ") || len(strings.Fields(before)) != 3 {
 		t.Errorf("PSYNC begins with %q", before)
 	}
 	dir := t.TempDir()
@@ -138,48 +114,7 @@ func TestSyncLoads(t *testing.T) {
 	if keys < 50 {
 		t.Errorf("%d keys were compared", keys)
 	}
-	backAgain(t, b, file)
-}
-
-// backAgain restores every key of an RDB file into another namespace, and checks that this namespace exports the same records.
-func backAgain(t *testing.T, b *commandtest.Bench, file string) {
-	s := b.Session(t, commandtest.BWriteSecret)
-	b.Do(t, s, "FLUSHALL")
-	records := func(file string) (list []string) {
-		r := rdb.NewReader(strings.NewReader(file), 1<<30)
-		for {
-			rec, err := r.Next()
-			if errors.Is(err, io.EOF) {
-				return list
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-			if rec.Kind == rdb.Key {
-				list = append(list, fmt.Sprintf("%d %s %d %d %s", rec.DB, rec.Name, rec.ExpireMS, rec.Form, rec.Value))
-			}
-		}
-	}
-	r := rdb.NewReader(strings.NewReader(file), 1<<30)
-	for {
-		rec, err := r.Next()
-		if err != nil {
-			break
-		}
-		if rec.Kind != rdb.Key {
-			continue
-		}
-		dump := append(append([]byte{rec.Form}, rec.Value...), rdb.Version, 0)
-		dump = datatype.AppendDumpSum(dump, dump)
-		b.Do(t, s, "SELECT", strconv.Itoa(rec.DB))
-		if got := b.Do(t, s, "RESTORE", string(rec.Name), strconv.FormatInt(rec.ExpireMS, 10), string(dump), "ABSTTL"); got != "+OK\r\n" {
-			t.Errorf("%s answers %q", rec.Name, got)
-		}
-	}
-	_, again := synced(t, b, s, "SYNC")
-	if got, want := records(again), records(file); !slices.Equal(got, want) {
-		t.Errorf("%d keys came back of %d, or differ", len(got), len(want))
-	}
+	exectest.BackAgain(t, b, file)
 }
 
 // TestSyncOfFields: a hash with field TTLs gives the file the RDB version of Redis 7.4, which older versions refuse. With "rdb-filter-only
@@ -187,16 +122,16 @@ func backAgain(t *testing.T, b *commandtest.Bench, file string) {
 func TestSyncOfFields(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "HSET h a 1 b 2", ":2", "HPEXPIREAT h 4102444800000 FIELDS 1 a", "*1", "SET k v", "+OK")
+	exectest.Expect(t, b, s, "HSET h a 1 b 2", ":2", "HPEXPIREAT h 4102444800000 FIELDS 1 a", "*1", "SET k v", "+OK")
 	if got := b.Do(t, s, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() end)"); got != "$1\r\nl\r\n" {
 		t.Fatal(got)
 	}
-	if _, file := synced(t, b, s, "SYNC"); !strings.HasPrefix(file, "REDIS0012") || !bytes.Contains([]byte(file), []byte("\x18\x01h")) {
+	if _, file := exectest.Synced(t, b, s, "SYNC"); !strings.HasPrefix(file, "REDIS0012") || !bytes.Contains([]byte(file), []byte("\x18\x01h")) {
 		t.Errorf("the file begins with %.9s", file)
 	}
-	expect(t, b, s, "REPLCONF rdb-filter-only keys", "-ERR Unsupported rdb-filter-only option: keys", "REPLCONF rdb-filter-only functions", "+OK",
+	exectest.Expect(t, b, s, "REPLCONF rdb-filter-only keys", "-ERR Unsupported rdb-filter-only option: keys", "REPLCONF rdb-filter-only functions", "+OK",
 		"REPLCONF x", "-ERR syntax error", "REPLCONF x y", "-ERR Unrecognized REPLCONF option: x")
-	if _, file := synced(t, b, s, "SYNC"); !strings.HasPrefix(file, "REDIS0010") || !strings.Contains(file, "register_function") || strings.Contains(file, "\x01k") {
+	if _, file := exectest.Synced(t, b, s, "SYNC"); !strings.HasPrefix(file, "REDIS0010") || !strings.Contains(file, "register_function") || strings.Contains(file, "\x01k") {
 		t.Errorf("of the functions it sends %q", file)
 	}
 	if got := b.Do(t, s, "REPLCONF", "ack", "5"); got != "" {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
@@ -56,7 +57,7 @@ func exportSecret(tenant int) string { return fmt.Sprint("export-secret-", tenan
 func startExport(t *testing.T, b *commandtest.Bench, tenant, bytesPerSecond int) *exportClient {
 	c, closed := &exportClient{done: make(chan struct{})}, make(chan struct{})
 	s := b.Registry.Open(command.Peer{}, 0, time.Now(), func() { close(closed) })
-	expect(t, b, s, "AUTH "+exportSecret(tenant), "+OK", "REPLCONF capa eof rdb-only 1", "+OK")
+	exectest.Expect(t, b, s, "AUTH "+exportSecret(tenant), "+OK", "REPLCONF capa eof rdb-only 1", "+OK")
 	s.Out.Reset(0)
 	read := func() error {
 		select {
@@ -108,7 +109,7 @@ func TestExportWaitsForItsTurn(t *testing.T) {
 			earlier = append(earlier, startExport(t, b, tenant, 1_200_000))
 		}
 		newcomer := startExport(t, b, 4, 1<<30)
-		expect(t, b, b.Session(t, exportSecret(4)), "SYNC", "-ERR an export of this namespace is already running")
+		exectest.Expect(t, b, b.Session(t, exportSecret(4)), "SYNC", "-ERR an export of this namespace is already running")
 		if !newcomer.complete() || !strings.HasPrefix(newcomer.received.String(), "\n\n\n$EOF:") {
 			t.Errorf("the newcomer got %.100q", newcomer.received.String())
 		}
@@ -126,14 +127,14 @@ func TestExportEndsIfTokenChangesDuringWait(t *testing.T) {
 	for name, change := range map[string]func(*atollpb.ViewFrame){
 		"revoked": func(*atollpb.ViewFrame) {},
 		"narrowed": func(f *atollpb.ViewFrame) {
-			f.Tokens = append(f.Tokens, appToken("t-app", commandtest.AID, appSecret, "-sync"))
+			f.Tokens = append(f.Tokens, exectest.AppToken("t-app", commandtest.AID, exectest.AppSecret, "-sync"))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
 				b := commandtest.New(t)
-				setRules(t, b, "-get")
-				s, release := b.Session(t, appSecret), b.Executor.FillExports(t)
+				exectest.SetRules(t, b, "-get")
+				s, release := b.Session(t, exectest.AppSecret), b.Executor.FillExports(t)
 				time.AfterFunc(time.Second, func() {
 					f := commandtest.FullView(b.Node.Views.Current().Revision() + 1)
 					change(f)
@@ -142,7 +143,7 @@ func TestExportEndsIfTokenChangesDuringWait(t *testing.T) {
 					}
 					release()
 				})
-				expect(t, b, s, "SYNC", "-NOAUTH")
+				exectest.Expect(t, b, s, "SYNC", "-NOAUTH")
 			})
 		})
 	}
@@ -152,12 +153,12 @@ func TestExportEndedBeforeFirstByteGetsError(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.New(t)
 		s := b.Session(t, commandtest.AWriteSecret)
-		bound(t, b, &atollpb.Limits{OutBytesPerSecond: hard(10)})
-		expect(t, b, s, "SETRANGE k 100000 v", ":100001")
+		exectest.SetLimits(t, b, &atollpb.Limits{OutBytesPerSecond: exectest.HardLimit(10)})
+		exectest.Expect(t, b, s, "SETRANGE k 100000 v", ":100001")
 		release, reply := b.Executor.FillExports(t), make(chan string)
 		go func() { reply <- b.Do(t, s, "SYNC") }()
 		bubbletest.Wait()
-		expect(t, b, b.Session(t, commandtest.AWriteSecret), "GET k", "$100001") // The debt stalls the export while it measures its file.
+		exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "GET k", "$100001") // The debt stalls the export while it measures its file.
 		release()
 		defer b.Executor.FillExports(t)()
 		got := <-reply

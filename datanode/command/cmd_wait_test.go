@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 )
 
 // begun runs a command on a new goroutine. Once the command blocks, it returns a channel for the reply.
@@ -29,9 +30,9 @@ func TestWaitForReplicas(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 	b.Do(t, s, "SET", "k", "v")
-	play(t, b, s, []exchange{{"WAIT 0 0", ":0\r\n"}, {"WAIT 1 1", ":0\r\n"}, {"WAITAOF 1 0 0", "*2\r\n:1\r\n:0\r\n"}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"WAIT 0 0", ":0\r\n"}, {"WAIT 1 1", ":0\r\n"}, {"WAITAOF 1 0 0", "*2\r\n:1\r\n:0\r\n"}})
 	reply := begun(t, b, s, "WAIT", "2", "0")
-	play(t, b, other, []exchange{{"SET k w", "+OK\r\n"}, {"FLUSHALL", "+OK\r\n"}}) // WAIT blocks no other client
+	exectest.Play(t, b, other, []exectest.Exchange{{"SET k w", "+OK\r\n"}, {"FLUSHALL", "+OK\r\n"}}) // WAIT blocks no other client
 	b.Node.SetReplicaAcks(1, 0)
 	b.Node.SetReplicaAcks(2, 0)
 	if got := <-reply; got != ":2\r\n" {
@@ -42,7 +43,7 @@ func TestWaitForReplicas(t *testing.T) {
 	if got := <-reply; got != "*2\r\n:1\r\n:1\r\n" {
 		t.Errorf("WAITAOF answered %q", got)
 	}
-	play(t, b, s, []exchange{
+	exectest.Play(t, b, s, []exectest.Exchange{
 		{"WAITAOF 2 0 0", "-ERR value is out of range, value must between 0 and 1\r\n"}, {"WAITAOF 0 -1 0", "-ERR value is out of range, must be positive\r\n"},
 		{"WAITAOF 0 x 0", "-ERR value is not an integer or out of range\r\n"}, {"WAITAOF 0 0 -1", "-ERR timeout is negative\r\n"},
 	})
@@ -52,11 +53,11 @@ func TestWaitForReplicas(t *testing.T) {
 func TestWaitInTransaction(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	play(t, b, s, []exchange{
+	exectest.Play(t, b, s, []exectest.Exchange{
 		{"MULTI", "+OK\r\n"}, {"SET k v", "+QUEUED\r\n"}, {"WAIT 1 0", "+QUEUED\r\n"}, {"WAITAOF 0 1 0", "+QUEUED\r\n"},
 		{"EXEC", "*3\r\n+OK\r\n:0\r\n*2\r\n:1\r\n:0\r\n"}, {"GET k", "$1\r\nv\r\n"},
 	})
-	play(t, b, s, []exchange{{"SET k w", "+OK\r\n"}, {"MULTI", "+OK\r\n"}, {"WAITAOF 1 0 0", "+QUEUED\r\n"}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"SET k w", "+OK\r\n"}, {"MULTI", "+OK\r\n"}, {"WAITAOF 1 0 0", "+QUEUED\r\n"}})
 	if got := b.Do(t, s, "EXEC"); !strings.HasPrefix(got, "*1\r\n*2\r\n:") || b.Node.Syncs.Load() > 0 {
 		t.Errorf("WAITAOF had %d fsyncs and answered %q", b.Node.Syncs.Load(), got)
 	}
@@ -67,11 +68,11 @@ func TestUnblockWait(t *testing.T) {
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 	for mode, want := range map[string]string{"": ":0\r\n", " TIMEOUT": ":0\r\n", " ERROR": "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n"} {
 		reply := begun(t, b, s, "WAIT", "1", "0")
-		play(t, b, other, []exchange{{fmt.Sprint("CLIENT UNBLOCK ", s.ID, mode), ":1\r\n"}})
+		exectest.Play(t, b, other, []exectest.Exchange{{fmt.Sprint("CLIENT UNBLOCK ", s.ID, mode), ":1\r\n"}})
 		if got := <-reply; got != want {
 			t.Errorf("CLIENT UNBLOCK%s: WAIT answered %q", mode, got)
 		}
-		play(t, b, other, []exchange{{fmt.Sprint("CLIENT UNBLOCK ", s.ID), ":0\r\n"}})
+		exectest.Play(t, b, other, []exectest.Exchange{{fmt.Sprint("CLIENT UNBLOCK ", s.ID), ":0\r\n"}})
 	}
 }
 
@@ -84,7 +85,7 @@ func TestWaitEnds(t *testing.T) {
 	if got := <-reply; !strings.HasPrefix(got, "-UNBLOCKED ") {
 		t.Errorf("on a node that is no primary any more it answered %q", got)
 	}
-	play(t, b, s, []exchange{{"WAIT 0 0", "-ERR WAIT cannot be used with replica instances…"}, {"WAITAOF 0 0 0", "-ERR WAITAOF cannot be used…"}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"WAIT 0 0", "-ERR WAIT cannot be used with replica instances…"}, {"WAITAOF 0 0 0", "-ERR WAITAOF cannot be used…"}})
 	b.Node.SetReplica(false)
 	reply = begun(t, b, s, "WAIT", "1", "0")
 	s.Close()
@@ -98,22 +99,22 @@ func TestClientPause(t *testing.T) {
 	b.Env.Elapsed = func() time.Duration { return 0 } // a slow AUTH would be in the slow log
 	s, other, neighbour := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
 	admin, reader := b.Session(t, commandtest.AdminSecret), b.Session(t, commandtest.AReadSecret)
-	play(t, b, reader, []exchange{{"CLIENT PAUSE 1000000", "-NOPERM…"}, {"CLIENT UNPAUSE", "-NOPERM…"},
+	exectest.Play(t, b, reader, []exectest.Exchange{{"CLIENT PAUSE 1000000", "-NOPERM…"}, {"CLIENT UNPAUSE", "-NOPERM…"},
 		{"SLOWLOG RESET", "-NOPERM…"}, {"LATENCY RESET", "-NOPERM…"}, {"SLOWLOG LEN", ":0\r\n"}})
-	play(t, b, s, []exchange{{"CLIENT PAUSE 1000000 WRITE", "+OK\r\n"}, {"GET k", "$-1\r\n"}})
-	play(t, b, neighbour, []exchange{{"SET k 1", "+OK\r\n"}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"CLIENT PAUSE 1000000 WRITE", "+OK\r\n"}, {"GET k", "$-1\r\n"}})
+	exectest.Play(t, b, neighbour, []exectest.Exchange{{"SET k 1", "+OK\r\n"}})
 	write := begun(t, b, other, "SET", "k", "v")
-	play(t, b, s, []exchange{{"GET k", "$-1\r\n"}, {"CLIENT PAUSE 1000000", "+OK\r\n"}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"GET k", "$-1\r\n"}, {"CLIENT PAUSE 1000000", "+OK\r\n"}})
 	read := begun(t, b, reader, "GET", "k")
-	play(t, b, s, []exchange{{"CLIENT UNPAUSE", "+OK\r\n"}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"CLIENT UNPAUSE", "+OK\r\n"}})
 	if got := <-write; got != "+OK\r\n" {
 		t.Errorf("the paused write answered %q", got)
 	}
 	<-read // may run before or after the write
-	play(t, b, admin, []exchange{{"CLIENT PAUSE 1000000", "+OK\r\n"}})
+	exectest.Play(t, b, admin, []exectest.Exchange{{"CLIENT PAUSE 1000000", "+OK\r\n"}})
 	write = begun(t, b, neighbour, "SET", "k", "2")
-	play(t, b, s, []exchange{{"CLIENT UNPAUSE", "+OK\r\n"}}) // ends only the tenant's own pause, and there is none
-	for !neighbour.Waiting() {                               // the session wakes briefly whenever a pause changes
+	exectest.Play(t, b, s, []exectest.Exchange{{"CLIENT UNPAUSE", "+OK\r\n"}}) // ends only the tenant's own pause, and there is none
+	for !neighbour.Waiting() {                                                 // the session wakes briefly whenever a pause changes
 		select {
 		case got := <-write:
 			t.Fatalf("a tenant has ended an admin's pause: %q", got)
@@ -127,7 +128,7 @@ func TestClientPause(t *testing.T) {
 	other = b.Session(t, commandtest.BWriteSecret) // during a pause, a new client can only authenticate
 	read = begun(t, b, other, "GET", "k")
 	fresh := b.Session(t, "")
-	play(t, b, fresh, []exchange{{"HELLO 2 AUTH default " + commandtest.AdminSecret, "*14\r\n…"}, {"CLIENT UNPAUSE", "+OK\r\n"}})
+	exectest.Play(t, b, fresh, []exectest.Exchange{{"HELLO 2 AUTH default " + commandtest.AdminSecret, "*14\r\n…"}, {"CLIENT UNPAUSE", "+OK\r\n"}})
 	<-read
 	if got := b.Do(t, b.Session(t, commandtest.BWriteSecret), "GET", "k"); got != "$1\r\n1\r\n" {
 		t.Errorf("the write of a connection that is gone was done: %q", got)
@@ -148,10 +149,10 @@ func TestMonitor(t *testing.T) {
 	b := commandtest.New(t)
 	m, s, neighbour := b.Session(t, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
 	admin, boss := b.Session(t, commandtest.AdminSecret), b.Session(t, commandtest.AdminSecret)
-	play(t, b, m, []exchange{{"MONITOR", "+OK\r\n"}, {"GET k", "-ERR Replica can't interact with the keyspace\r\n"}, {"PING", "+PONG\r\n"}})
-	play(t, b, boss, []exchange{{"MONITOR", "+OK\r\n"}})
+	exectest.Play(t, b, m, []exectest.Exchange{{"MONITOR", "+OK\r\n"}, {"GET k", "-ERR Replica can't interact with the keyspace\r\n"}, {"PING", "+PONG\r\n"}})
+	exectest.Play(t, b, boss, []exectest.Exchange{{"MONITOR", "+OK\r\n"}})
 	tenant := b.Session(t, commandtest.DefaultSecret) // admins are in this namespace too
-	play(t, b, tenant, []exchange{{"MONITOR", "+OK\r\n"}})
+	exectest.Play(t, b, tenant, []exectest.Exchange{{"MONITOR", "+OK\r\n"}})
 	b.Pipeline(t, s, []string{"SET", "k", "\x00\n\"q"}, []string{"nosuch"}, []string{"CONFIG", "GET", "save"}, []string{"AUTH", "a", commandtest.AWriteSecret},
 		[]string{"HELLO", "2", "AUTH", "a", commandtest.AWriteSecret}, []string{"HELLO", "AUTH", "a", commandtest.AWriteSecret}, []string{"HELLO", "auth", commandtest.AWriteSecret},
 		[]string{"SELECT", "3"}, []string{"SET", "long", strings.Repeat("x", 5000)})
@@ -159,7 +160,7 @@ func TestMonitor(t *testing.T) {
 	b.Do(t, admin, "SET", "of-admin", "1")
 	b.Do(t, admin, "NAMESPACE", "ADD", "new", "the-new-token")
 	lines := func(s *command.Session) (list []string) {
-		text := pushed(s)
+		text := exectest.Pushed(s)
 		if text == "" {
 			t.Fatal("nothing was sent")
 		}
@@ -198,7 +199,7 @@ func TestMonitor(t *testing.T) {
 	if got := lines(m); fmt.Sprint(got) != `[[3 192.0.2.1:1] "PING"]` { // without CLIENT LIST, as in Redis
 		t.Errorf("the monitor reads %q", got)
 	}
-	play(t, b, m, []exchange{{"RESET", "+RESET\r\n"}, {"AUTH a-read-secret", "+OK\r\n"}, {"GET k", "$…"}})
+	exectest.Play(t, b, m, []exectest.Exchange{{"RESET", "+RESET\r\n"}, {"AUTH a-read-secret", "+OK\r\n"}, {"GET k", "$…"}})
 }
 
 // TestMonitorsAreBounded: a monitor that doesn't read is disconnected, and the number of monitors per namespace is limited.
@@ -208,12 +209,12 @@ func TestMonitorsAreBounded(t *testing.T) {
 	m := b.Registry.Open(command.Peer{Remote: "192.0.2.9:1"}, 0, b.Env.Clock(), func() { close(cut) })
 	defer b.Registry.Remove(m)
 	s := b.Session(t, commandtest.AWriteSecret)
-	play(t, b, m, []exchange{{"AUTH a-read-secret", "+OK\r\n"}, {"MONITOR", "+OK\r\n"}})
+	exectest.Play(t, b, m, []exectest.Exchange{{"AUTH a-read-secret", "+OK\r\n"}, {"MONITOR", "+OK\r\n"}})
 	for range 15 {
-		play(t, b, b.Session(t, commandtest.AReadSecret), []exchange{{"MONITOR", "+OK\r\n"}})
+		exectest.Play(t, b, b.Session(t, commandtest.AReadSecret), []exectest.Exchange{{"MONITOR", "+OK\r\n"}})
 	}
-	play(t, b, b.Session(t, commandtest.AReadSecret), []exchange{{"MONITOR", "-ERR too many MONITOR connections in this namespace: the limit is 16\r\n"}})
-	play(t, b, b.Session(t, commandtest.BWriteSecret), []exchange{{"MONITOR", "+OK\r\n"}})
+	exectest.Play(t, b, b.Session(t, commandtest.AReadSecret), []exectest.Exchange{{"MONITOR", "-ERR too many MONITOR connections in this namespace: the limit is 16\r\n"}})
+	exectest.Play(t, b, b.Session(t, commandtest.BWriteSecret), []exectest.Exchange{{"MONITOR", "+OK\r\n"}})
 	value := strings.Repeat("v", 4096)
 	for i := range 1000 {
 		b.Do(t, s, "SET", "k", value)
@@ -233,13 +234,13 @@ func TestMonitorsAreBounded(t *testing.T) {
 func TestMonitorOfLargeCommands(t *testing.T) {
 	b := commandtest.New(t)
 	m, s := b.Session(t, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
-	play(t, b, m, []exchange{{"MONITOR", "+OK\r\n"}})
+	exectest.Play(t, b, m, []exectest.Exchange{{"MONITOR", "+OK\r\n"}})
 	mset := []string{"MSET"}
 	for i := range 100 {
 		mset = append(mset, fmt.Sprint("k", i), strings.Repeat("\x00", 4096))
 	}
 	b.Do(t, s, mset...)
-	text := pushed(m)
+	text := exectest.Pushed(m)
 	if len(text) == 0 || len(text) > 100<<10 || !strings.HasSuffix(text, ` "... (192 more arguments)"`+"\r\n") {
 		t.Errorf("the monitor reads %d bytes that end with %q", len(text), text[max(0, len(text)-40):])
 	}

@@ -7,13 +7,14 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // TestWritable checks that WRITABLE gives the reply that a write would get, on the primary and through a replica.
 func TestWritable(t *testing.T) {
-	primary, replica, _ := pair(t)
+	primary, replica, _ := exectest.NewForwardingPair(t)
 	agree := func(when, want string) {
 		t.Helper()
 		for name, b := range map[string]*commandtest.Bench{"primary": primary, "replica": replica} {
@@ -34,28 +35,28 @@ func TestWritable(t *testing.T) {
 		t.Errorf("a stranger was answered %q", got)
 	}
 	near := replica.Registry.Open(command.Peer{SameHost: true}, 0, replica.Env.Clock(), nil)
-	expect(t, replica, near, "WRITABLE", "-TRYAGAIN the primary is loading", "SET k v", "-NOAUTH ")
+	exectest.Expect(t, replica, near, "WRITABLE", "-TRYAGAIN the primary is loading", "SET k v", "-NOAUTH ")
 	primary.Node.SetLoading(false)
-	expect(t, replica, near, "WRITABLE", "+OK")
+	exectest.Expect(t, replica, near, "WRITABLE", "+OK")
 	primary.Node.Data.StopWrites(store.Quiesced)
 	agree("in a promotion", "-TRYAGAIN the group's primary is being moved")
 	primary.Node.Data.SetReadOnlyIfCorrupt(store.Damage{Err: store.ErrDamage})
 	agree("damaged", "-DAMAGED this node has damaged data")
 
 	replica.Node.OnForward = nil
-	expect(t, replica, near, "WRITABLE", "-READONLY the primary \"node-1\" can't be reached from this replica: start it, or")
+	exectest.Expect(t, replica, near, "WRITABLE", "-READONLY the primary \"node-1\" can't be reached from this replica: start it, or")
 	replica.Node.OnForward = func(_ command.ForwardOrigin, _ [][][]byte, reply func(command.ForwardReply)) error {
 		reply(command.ForwardReply{Refused: "the forwarded command is malformed"}) // the reply of a node without WRITABLE
 		return nil
 	}
-	expect(t, replica, near, "WRITABLE", "+OK")
+	exectest.Expect(t, replica, near, "WRITABLE", "+OK")
 
 	refusing := commandtest.NewWith(t, command.All(), command.Limits{ViewStaleMax: time.Minute})
 	s := refusing.Session(t, commandtest.AWriteSecret)
 	refusing.Node.SetReplica(true)
-	expect(t, refusing, s, "WRITABLE", "-READONLY You can't write against a read only replica")
+	exectest.Expect(t, refusing, s, "WRITABLE", "-READONLY You can't write against a read only replica")
 	refusing.Node.ViewAge = 2 * time.Minute
-	expect(t, refusing, s, "WRITABLE", "-STALEVIEW ")
+	exectest.Expect(t, refusing, s, "WRITABLE", "-STALEVIEW ")
 }
 
 // forgotten is a group that has another primary, or is unreachable.
@@ -71,22 +72,22 @@ func (forgotten) Keep(uint64, store.Durability) error { return store.ErrMaybe }
 func TestPrimaryOnlyByView(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "ROLE", "*3\r\n$6\r\nmaster")
+	exectest.Expect(t, b, s, "ROLE", "*3\r\n$6\r\nmaster")
 	b.Node.Data.SetCommitWaiter(forgotten{})
-	expect(t, b, s, "WRITABLE", "-TRYAGAIN this node can't reach its group")
+	exectest.Expect(t, b, s, "WRITABLE", "-TRYAGAIN this node can't reach its group")
 	b.Node.Data.SetCommitWaiter(nil)
 	b.Node.Data.StopWrites(store.Replica)
-	expect(t, b, s, "ROLE", "*5\r\n$5\r\nslave", "GETEX k", "-TRYAGAIN ", "SET k v XX", "-TRYAGAIN ")
+	exectest.Expect(t, b, s, "ROLE", "*5\r\n$5\r\nslave", "GETEX k", "-TRYAGAIN ", "SET k v XX", "-TRYAGAIN ")
 }
 
 // TestWritableWithTooFewMembers: a tenant is answered for its own namespace, and a health check for all of them, also through a replica.
 func TestWritableWithTooFewMembers(t *testing.T) {
-	primary, replica, _ := pair(t)
+	primary, replica, _ := exectest.NewForwardingPair(t)
 	primary.Node.Data.SetCommitWaiter(lonely{})
 	benches := []*commandtest.Bench{primary, replica}
 	check := func(b *commandtest.Bench, want string) {
 		t.Helper()
-		expect(t, b, b.Registry.Open(command.Peer{SameHost: true}, 0, b.Env.Clock(), nil), "WRITABLE", want)
+		exectest.Expect(t, b, b.Registry.Open(command.Peer{SameHost: true}, 0, b.Env.Clock(), nil), "WRITABLE", want)
 	}
 	for _, b := range benches {
 		check(b, "+OK") // no namespace needs other members yet
@@ -98,8 +99,8 @@ func TestWritableWithTooFewMembers(t *testing.T) {
 	}
 	for _, b := range benches {
 		check(b, "-NOREPLICAS too few in-sync members")
-		expect(t, b, b.Session(t, commandtest.AWriteSecret), "WRITABLE", "-NOREPLICAS Not enough", "SET k v", "-NOREPLICAS Not enough")
-		expect(t, b, b.Session(t, commandtest.BWriteSecret), "WRITABLE", "+OK")
+		exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "WRITABLE", "-NOREPLICAS Not enough", "SET k v", "-NOREPLICAS Not enough")
+		exectest.Expect(t, b, b.Session(t, commandtest.BWriteSecret), "WRITABLE", "+OK")
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -27,7 +28,7 @@ func (unleased) Keep(_ uint64, _ store.Durability) error { return store.ErrMaybe
 // hold the lease.
 func TestNoOpWritesNeedTheLease(t *testing.T) {
 	b := commandtest.New(t)
-	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 	b.Node.Data.SetCommitWaiter(unleased{})
 	for _, line := range []string{"DEL nothing", "GET k"} {
 		j, session := b.Executor.NewBatcher(), b.Session(t, commandtest.AWriteSecret)
@@ -60,7 +61,7 @@ func TestWritesWaitForMembers(t *testing.T) {
 func testWritesWaitForMembers(t *testing.T) {
 	for _, come := range []bool{true, false} {
 		b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Minute})
-		settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+		exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 		group := new(gathering)
 		b.Node.Data.SetCommitWaiter(group)
 		s := b.Session(t, commandtest.AWriteSecret)
@@ -104,11 +105,11 @@ func testUncommittedRead(t *testing.T, request, want string) {
 	}
 	const holdTimeout = 10 * time.Second
 	b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: holdTimeout})
-	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
-	group := new(laggingGroup)
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+	group := new(exectest.LaggingGroup)
 	b.Node.Data.SetCommitWaiter(group)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "SET k v", "+OK")
+	exectest.Expect(t, b, s, "SET k v", "+OK")
 	b.Node.Data.StopWrites(store.Replica)
 	b.Node.SetReplica(true)
 
@@ -131,12 +132,12 @@ func testUncommittedRead(t *testing.T, request, want string) {
 	if handles := b.Node.OpenHandleCount(); len(got) > 0 || handles > 0 {
 		t.Errorf("before the commit, there are %d replies and %d store handles", len(got), handles)
 	}
-	group.index.Store(b.Node.Data.Applied().Index)
+	group.Index.Store(b.Node.Data.Applied().Index)
 	if reply := <-got; reply != want {
 		t.Errorf("after the commit: got %q, want %q", reply, want)
 	}
 
-	group.index.Store(0)
+	group.Index.Store(0)
 	for range 2 { // The first timeout must not count as an outage, after which commands fail at once.
 		began := time.Now()
 		reply := b.Pipeline(t, s, commands...)
@@ -151,14 +152,14 @@ func TestUncommittedReadDuringAnOutage(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const holdTimeout = 10 * time.Second
 		b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: holdTimeout})
-		settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
-		b.Node.Data.SetCommitWaiter(new(laggingGroup))
+		exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+		b.Node.Data.SetCommitWaiter(new(exectest.LaggingGroup))
 		s := b.Session(t, commandtest.AWriteSecret)
-		expect(t, b, s, "SET k v", "+OK")
+		exectest.Expect(t, b, s, "SET k v", "+OK")
 		b.Node.Data.StopWrites(store.Quiesced)
 
 		began := time.Now()
-		expect(t, b, s, "GET k", "-TRYAGAIN", "SET k w", "-TRYAGAIN", "GET k", "-TRYAGAIN")
+		exectest.Expect(t, b, s, "GET k", "-TRYAGAIN", "SET k w", "-TRYAGAIN", "GET k", "-TRYAGAIN")
 		if waited := time.Since(began); waited != holdTimeout {
 			t.Errorf("the commands have waited for %v in total, want %v", waited, holdTimeout)
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -22,11 +23,11 @@ func TestFullDisk(t *testing.T) {
 	b := commandtest.NewOver(t, data)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 	for _, key := range []string{"a", "b", "c", "d", "e", "f", "g"} {
-		expect(t, b, s, "SET "+key+" v", "+OK")
+		exectest.Expect(t, b, s, "SET "+key+" v", "+OK")
 	}
 	disk.FreeBytes.Store(1 << 19)
-	eventually(t, "notice of the full disk", data.DiskFull)
-	expect(t, b, s, "SET a w", "-MISCONF ", "APPEND a w", "-MISCONF ", "GET a", "$1\r\nv", "DEL a", ":1", "UNLINK b", ":1", "EXPIRE c 100", ":1")
+	exectest.Eventually(t, "notice of the full disk", data.DiskFull)
+	exectest.Expect(t, b, s, "SET a w", "-MISCONF ", "APPEND a w", "-MISCONF ", "GET a", "$1\r\nv", "DEL a", ":1", "UNLINK b", ":1", "EXPIRE c 100", ":1")
 	const refused = "-MISCONF the disk is full, writes are refused\r\n"
 	pipeline := b.Pipeline(t, s, strings.Fields("SET x v"), strings.Fields("DEL d"), strings.Fields("PING"), strings.Fields("GET e"))
 	if want := refused + ":1\r\n+PONG\r\n$1\r\nv\r\n"; pipeline != want {
@@ -36,6 +37,6 @@ func TestFullDisk(t *testing.T) {
 	if replies[0] != refused || replies[1] != ":1\r\n" {
 		t.Errorf("two connections at once: %q", replies)
 	}
-	expect(t, b, s, "MULTI", "+OK", "SET x v", "+QUEUED", "DEL f", "+QUEUED", "EXEC", "-EXECABORT ", "EXISTS x f", ":1")
-	expect(t, b, s, "MULTI", "+OK", "DEL f", "+QUEUED", "EXEC", "*1\r\n:1", "FLUSHDB", "+OK", "DBSIZE", ":0")
+	exectest.Expect(t, b, s, "MULTI", "+OK", "SET x v", "+QUEUED", "DEL f", "+QUEUED", "EXEC", "-EXECABORT ", "EXISTS x f", ":1")
+	exectest.Expect(t, b, s, "MULTI", "+OK", "DEL f", "+QUEUED", "EXEC", "*1\r\n:1", "FLUSHDB", "+OK", "DBSIZE", ":0")
 }

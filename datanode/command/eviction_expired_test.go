@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/tidwall/redcon"
@@ -39,12 +40,12 @@ func (n *unswept) keys() int64             { return n.Node.Data.Usage(commandtes
 
 // writeForms are the ways to send a SET. Each returns the replies, which end with that of the SET.
 var writeForms = map[string]func(t *testing.T, n *unswept, set string) string{
-	"command": func(t *testing.T, n *unswept, set string) string { return n.Do(t, n.s, line(set)...) },
+	"command": func(t *testing.T, n *unswept, set string) string { return n.Do(t, n.s, exectest.Line(set)...) },
 	"multi": func(t *testing.T, n *unswept, set string) string {
-		return n.Pipeline(t, n.s, line("MULTI"), line(set), line("EXEC"))
+		return n.Pipeline(t, n.s, exectest.Line("MULTI"), exectest.Line(set), exectest.Line("EXEC"))
 	},
 	"script": func(t *testing.T, n *unswept, set string) string {
-		return n.Pipeline(t, n.s, line("PING"), line("EVAL return(redis.call(unpack(ARGV))) 0 "+set))
+		return n.Pipeline(t, n.s, exectest.Line("PING"), exectest.Line("EVAL return(redis.call(unpack(ARGV))) 0 "+set))
 	},
 	"shared batch": func(t *testing.T, n *unswept, set string) string {
 		j := n.Executor.NewBatcher()
@@ -72,21 +73,21 @@ func TestExpiredKeysMakeRoom(t *testing.T) {
 		for _, policy := range []string{"noeviction", "allkeys-lru"} {
 			for _, limit := range []string{"keys", "bytes"} {
 				runUnswept(t, fmt.Sprint(form, "/", policy, "/", limit), func(t *testing.T, n *unswept) {
-					settle(t, n.Bench, asCache(t, policy, 1<<30, 0))
+					exectest.ChangeNamespace(t, n.Bench, exectest.AsCache(t, policy, 1<<30, 0))
 					setMany(t, n.Bench, n.s, "live", 0, 10, value)
-					expect(t, n.Bench, n.s, "SELECT 1", "+OK")
+					exectest.Expect(t, n.Bench, n.s, "SELECT 1", "+OK")
 					setMany(t, n.Bench, n.s, "old", 0, 600, value, "PX", "100")
-					expect(t, n.Bench, n.s, "SELECT 0", "+OK")
+					exectest.Expect(t, n.Bench, n.s, "SELECT 0", "+OK")
 					set, used := "SET new v", n.Node.Data.Usage(commandtest.AID)
-					if settle(t, n.Bench, asCache(t, policy, uint64(used.Keys), 0)); limit == "bytes" {
+					if exectest.ChangeNamespace(t, n.Bench, exectest.AsCache(t, policy, uint64(used.Keys), 0)); limit == "bytes" {
 						set += strings.Repeat(value, 600) // This needs several batches.
-						settle(t, n.Bench, asCache(t, policy, 0, uint64(used.Bytes)))
+						exectest.ChangeNamespace(t, n.Bench, exectest.AsCache(t, policy, 0, uint64(used.Bytes)))
 					}
 					n.advance(100 * time.Millisecond)
 					if got := write(t, n, set); !strings.HasSuffix(got, "+OK\r\n") {
 						t.Errorf("got %q", got)
 					}
-					expect(t, n.Bench, n.s, "DBSIZE", ":11")
+					exectest.Expect(t, n.Bench, n.s, "DBSIZE", ":11")
 				})
 			}
 		}
@@ -95,25 +96,25 @@ func TestExpiredKeysMakeRoom(t *testing.T) {
 
 func TestExpiredKeysAtTheLimit(t *testing.T) {
 	runUnswept(t, "too few", func(t *testing.T, n *unswept) {
-		bound(t, n.Bench, &atollpb.Limits{Keys: hard(3)})
-		expect(t, n.Bench, n.s, "MSET a 1 b 1", "+OK", "SET c 1 PX 10", "+OK", "SET d 1", "-LIMIT keys")
+		exectest.SetLimits(t, n.Bench, &atollpb.Limits{Keys: exectest.HardLimit(3)})
+		exectest.Expect(t, n.Bench, n.s, "MSET a 1 b 1", "+OK", "SET c 1 PX 10", "+OK", "SET d 1", "-LIMIT keys")
 		n.advance(time.Second)
-		expect(t, n.Bench, n.s, "MSET d 1 e 1", "-LIMIT keys", "DBSIZE", ":2", "SET d 1 PX 10", "+OK")
+		exectest.Expect(t, n.Bench, n.s, "MSET d 1 e 1", "-LIMIT keys", "DBSIZE", ":2", "SET d 1 PX 10", "+OK")
 		n.advance(time.Second)
-		expect(t, n.Bench, n.s, "EVAL redis.call('incr','a');redis.call('mset','e',1,'f',1) 0", "-LIMIT keys", "GET a", "$1\r\n1", "DBSIZE", ":2")
+		exectest.Expect(t, n.Bench, n.s, "EVAL redis.call('incr','a');redis.call('mset','e',1,'f',1) 0", "-LIMIT keys", "GET a", "$1\r\n1", "DBSIZE", ":2")
 	})
 	runUnswept(t, "hash fields", func(t *testing.T, n *unswept) {
 		value := strings.Repeat("v", 6000)
-		bound(t, n.Bench, &atollpb.Limits{Bytes: hard(10_000)})
-		expect(t, n.Bench, n.s, "HSET h old "+value+" live 1", ":2", "HPEXPIRE h 10 FIELDS 1 old", "*1", "SET k "+value, "-LIMIT bytes")
+		exectest.SetLimits(t, n.Bench, &atollpb.Limits{Bytes: exectest.HardLimit(10_000)})
+		exectest.Expect(t, n.Bench, n.s, "HSET h old "+value+" live 1", ":2", "HPEXPIRE h 10 FIELDS 1 old", "*1", "SET k "+value, "-LIMIT bytes")
 		n.advance(time.Second)
-		expect(t, n.Bench, n.s, "SET k "+value, "+OK", "HLEN h", ":1")
+		exectest.Expect(t, n.Bench, n.s, "SET k "+value, "+OK", "HLEN h", ":1")
 	})
 	runUnswept(t, "unflush", func(t *testing.T, n *unswept) {
-		bound(t, n.Bench, &atollpb.Limits{Keys: hard(2)})
-		expect(t, n.Bench, n.s, "MSET a 1 b 1", "+OK", "FLUSHDB", "+OK", "SELECT 1", "+OK", "SET c 1 PX 10", "+OK", "UNFLUSH", "-LIMIT keys")
+		exectest.SetLimits(t, n.Bench, &atollpb.Limits{Keys: exectest.HardLimit(2)})
+		exectest.Expect(t, n.Bench, n.s, "MSET a 1 b 1", "+OK", "FLUSHDB", "+OK", "SELECT 1", "+OK", "SET c 1 PX 10", "+OK", "UNFLUSH", "-LIMIT keys")
 		n.advance(time.Second)
 		n.Do(t, n.s, "UNFLUSH")
-		expect(t, n.Bench, n.s, "SELECT 0", "+OK", "EXISTS a b", ":2")
+		exectest.Expect(t, n.Bench, n.s, "SELECT 0", "+OK", "EXISTS a b", ":2")
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -19,12 +20,12 @@ import (
 // An admin may write to a suspended namespace, in which nothing is evicted.
 func TestSuspendedCacheRefusesAdmin(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{EvictTimeout: time.Hour})
-	settle(t, b, func(a *atollpb.Namespace) {
-		asCache(t, "allkeys-lru", 1, 0)(a)
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) {
+		exectest.AsCache(t, "allkeys-lru", 1, 0)(a)
 		a.Id, a.Name, a.Suspended = commandtest.DefaultID, "__namespace", true
 	})
 	admin := b.Session(t, commandtest.AdminSecret)
-	expect(t, b, admin, "SET a 1", "+OK", "SET b 1", replyOOM, "EVAL redis.call('set','b',1) 0", replyOOM,
+	exectest.Expect(t, b, admin, "SET a 1", "+OK", "SET b 1", replyOOM, "EVAL redis.call('set','b',1) 0", replyOOM,
 		"MULTI", "+OK", "SET b 1", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: OOM")
 	expectKeys(t, b, admin, "a")
 }
@@ -32,8 +33,8 @@ func TestSuspendedCacheRefusesAdmin(t *testing.T) {
 // A command whose estimate doesn't fit evicts only for what it really adds.
 func TestEvictionMeasuresLargeWrites(t *testing.T) {
 	large := strings.Repeat("v", 60_000)
-	b, s := newCache(t, "allkeys-lru", 0, 100_000)
-	expect(t, b, s, "SET a 1", "+OK", "SET big "+large, "+OK", "SET big "+large, "+OK", "SET big "+large+" NX", "$-1",
+	b, s := exectest.NewCache(t, "allkeys-lru", 0, 100_000)
+	exectest.Expect(t, b, s, "SET a 1", "+OK", "SET big "+large, "+OK", "SET big "+large, "+OK", "SET big "+large+" NX", "$-1",
 		"BF.RESERVE filter 0.001 10000000", "-OOM the write needs")
 	expectKeys(t, b, s, "a big")
 
@@ -54,11 +55,11 @@ func TestEvictionMeasuresLargeWrites(t *testing.T) {
 	expectKeys(t, b, s, "a new")
 
 	for _, tt := range []struct{ add, store string }{{"ZADD board 1 ", "ZRANGESTORE top board 0 0"}, {"SADD board ", "SDIFFSTORE top board board"}} {
-		b, s := newCache(t, "allkeys-lru", 0, 100_000)
+		b, s := exectest.NewCache(t, "allkeys-lru", 0, 100_000)
 		for i := 0; b.Node.Data.Usage(commandtest.AID).Bytes < 55_000; i++ {
-			expect(t, b, s, tt.add+large[:500]+strconv.Itoa(i), ":1")
+			exectest.Expect(t, b, s, tt.add+large[:500]+strconv.Itoa(i), ":1")
 		}
-		got := b.Pipeline(t, s, line("INCR n"), line(tt.store), line("INCR n"))
+		got := b.Pipeline(t, s, exectest.Line("INCR n"), exectest.Line(tt.store), exectest.Line("INCR n"))
 		if n := evictedKeys(t, b, s); n != 0 || strings.Contains(got, "-") || !strings.HasSuffix(got, ":2\r\n") {
 			t.Errorf("%s has evicted %d keys, and the replies are %q", tt.store, n, got)
 		}
@@ -67,7 +68,7 @@ func TestEvictionMeasuresLargeWrites(t *testing.T) {
 
 // A batch's estimates can far exceed its real growth. While it runs, other writers must neither evict for them nor fail.
 func TestEstimatesOfRunningBatch(t *testing.T) {
-	incrs := func(n int) [][]string { return slices.Repeat([][]string{line("INCR n")}, n) }
+	incrs := func(n int) [][]string { return slices.Repeat([][]string{exectest.Line("INCR n")}, n) }
 	multi := func(n int) [][]string {
 		return slices.Concat([][]string{{"MULTI"}}, incrs(n), [][]string{{"HOLD"}, {"EXEC"}})
 	}
@@ -85,9 +86,9 @@ func TestEstimatesOfRunningBatch(t *testing.T) {
 		{"MULTI without a policy", "noeviction", 10, multi(12), false},
 		{"script beyond the limit", "allkeys-lru", 10, script("50"), false},
 		{"script up to the limit", "allkeys-lru", 10, script("10"), false},
-		{"pipeline beyond the limit", "allkeys-lru", 10, append(incrs(12), line("HOLD")), false},
-		{"pipeline up to the limit", "allkeys-lru", 10, append(incrs(10), line("HOLD")), true},
-		{"pipeline up to the limit of a large cache", "allkeys-lru", 1000, append(incrs(10), line("HOLD")), true},
+		{"pipeline beyond the limit", "allkeys-lru", 10, append(incrs(12), exectest.Line("HOLD")), false},
+		{"pipeline up to the limit", "allkeys-lru", 10, append(incrs(10), exectest.Line("HOLD")), true},
+		{"pipeline up to the limit of a large cache", "allkeys-lru", 1000, append(incrs(10), exectest.Line("HOLD")), true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
@@ -97,10 +98,10 @@ func TestEstimatesOfRunningBatch(t *testing.T) {
 					c.Out.OK()
 				}}
 				b := commandtest.NewWith(t, append(command.All(), hold), command.Limits{})
-				settle(t, b, asCache(t, tt.policy, uint64(tt.keys+10), 0))
+				exectest.ChangeNamespace(t, b, exectest.AsCache(t, tt.policy, uint64(tt.keys+10), 0))
 				s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 				for _, key := range keysBeside("n", "old", tt.keys) {
-					expect(t, b, s, "SET "+key+" v", "+OK")
+					exectest.Expect(t, b, s, "SET "+key+" v", "+OK")
 				}
 				batch, set := make(chan string, 1), make(chan string, 1)
 				go func() { batch <- b.Pipeline(t, s, tt.batch...) }()
@@ -114,7 +115,7 @@ func TestEstimatesOfRunningBatch(t *testing.T) {
 				if got := <-set + <-batch; strings.Contains(got, "-") {
 					t.Errorf("the replies are %q", got)
 				}
-				expect(t, b, s, "DBSIZE", ":"+strconv.Itoa(tt.keys+2)+"\r\n")
+				exectest.Expect(t, b, s, "DBSIZE", ":"+strconv.Itoa(tt.keys+2)+"\r\n")
 			})
 		})
 	}
@@ -132,29 +133,29 @@ func keysBeside(key, prefix string, n int) (keys []string) {
 }
 
 func TestUnflushInTransactionEvictsNothing(t *testing.T) {
-	b, s := newCache(t, "allkeys-lru", 3, 0)
+	b, s := exectest.NewCache(t, "allkeys-lru", 3, 0)
 	const refused = "-EXECABORT Transaction discarded because of: LIMIT keys"
-	expect(t, b, s, "MSET a 1 b 1", "+OK", "FLUSHDB", "+OK", "SELECT 1", "+OK", "SET x 1", "+OK",
+	exectest.Expect(t, b, s, "MSET a 1 b 1", "+OK", "FLUSHDB", "+OK", "SELECT 1", "+OK", "SET x 1", "+OK",
 		"MULTI", "+OK", "UNFLUSH", "+QUEUED", "SET w 1", "+QUEUED", "EXEC", refused, "MSET y 1 z 1", "+OK",
 		"MULTI", "+OK", "SET w 1", "+QUEUED", "UNFLUSH", "+QUEUED", "EXEC", refused)
 	expectKeys(t, b, s, "x y z")
-	expect(t, b, s, "MULTI", "+OK", "UNFLUSH LIST", "+QUEUED", "SET w 1", "+QUEUED", "EXEC", "*2")
+	exectest.Expect(t, b, s, "MULTI", "+OK", "UNFLUSH LIST", "+QUEUED", "SET w 1", "+QUEUED", "EXEC", "*2")
 	expectKeys(t, b, s, "w y z")
 
 	// This UNFLUSH restores exactly as much as it replaces.
-	b, s = newCache(t, "allkeys-lru", 3, 0)
-	expect(t, b, s, "MSET a 1 b 1", "+OK", "FLUSHDB", "+OK", "MSET c 1 d 1", "+OK", "SELECT 1", "+OK", "SET x 1", "+OK",
+	b, s = exectest.NewCache(t, "allkeys-lru", 3, 0)
+	exectest.Expect(t, b, s, "MSET a 1 b 1", "+OK", "FLUSHDB", "+OK", "MSET c 1 d 1", "+OK", "SELECT 1", "+OK", "SET x 1", "+OK",
 		"MULTI", "+OK", "UNFLUSH", "+QUEUED", "SET w 1", "+QUEUED", "EXEC", refused, "SELECT 0", "+OK")
 	expectKeys(t, b, s, "c d")
 }
 
 func TestEvictionClosesCacheOfStaleBatch(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		b, s := newCache(t, "allkeys-lru", 10, 0)
+		b, s := exectest.NewCache(t, "allkeys-lru", 10, 0)
 		runEviction(t, b)
-		expect(t, b, s, "SET a 1", "+OK")
+		exectest.Expect(t, b, s, "SET a 1", "+OK")
 		stale := b.Executor.StaleBatch(s, b.Node.Data)
-		settle(t, b, func(*atollpb.Namespace) {})
+		exectest.ChangeNamespace(t, b, func(*atollpb.Namespace) {})
 		time.Sleep(3 * time.Second)
 		stale()
 		time.Sleep(3 * time.Second)

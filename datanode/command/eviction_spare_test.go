@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
@@ -20,7 +21,7 @@ var volatilePolicies = []string{"volatile-lru", "volatile-lfu", "volatile-random
 func runCache(t *testing.T, policy string, keys, bytes uint64, f func(t *testing.T, b *commandtest.Bench, s *command.Session)) {
 	t.Run(policy, func(t *testing.T) {
 		bubbletest.Run(t, func(t *testing.T) {
-			b, s := newCache(t, policy, keys, bytes)
+			b, s := exectest.NewCache(t, policy, keys, bytes)
 			runEviction(t, b)
 			f(t, b, s)
 		})
@@ -31,10 +32,10 @@ func runCache(t *testing.T, policy string, keys, bytes uint64, f func(t *testing
 func takeLock(t *testing.T, b *commandtest.Bench, s *command.Session, name string) {
 	t.Helper()
 	set := "SET " + name + " x NX PX 60000"
-	expect(t, b, s, set, "+OK")
+	exectest.Expect(t, b, s, set, "+OK")
 	for range 3 {
 		bubbletest.Wait()
-		expect(t, b, s, set, "$-1")
+		exectest.Expect(t, b, s, set, "$-1")
 	}
 }
 
@@ -50,7 +51,7 @@ func TestFewCandidatesStayWhileThereIsRoom(t *testing.T) {
 			for i := range 10 {
 				takeLock(t, b, s, "lock"+strconv.Itoa(i))
 			}
-			expect(t, b, s, "DBSIZE", ":1000")
+			exectest.Expect(t, b, s, "DBSIZE", ":1000")
 		})
 	}
 }
@@ -62,7 +63,7 @@ func TestNewKeysAreNotEvictedForSpareRoom(t *testing.T) {
 		runCache(t, policy, 400, 0, func(t *testing.T, b *commandtest.Bench, s *command.Session) {
 			setMany(t, b, s, "k", 0, 401, "v", "EX", "1000")
 			for i := range 1500 {
-				expect(t, b, s, "SELECT "+strconv.Itoa(i/750), "+OK")
+				exectest.Expect(t, b, s, "SELECT "+strconv.Itoa(i/750), "+OK")
 				takeLock(t, b, s, "lock"+strconv.Itoa(i))
 			}
 		})
@@ -78,7 +79,7 @@ func TestSpareRoomCostsFewCandidates(t *testing.T) {
 			for i := 0; evictedKeys(t, b, s) == 0; i++ {
 				setMany(t, b, s, "v", i, i+1, "v", "EX", "1000")
 			}
-			expect(t, b, s, "SET k0 v"+strings.Repeat("v", 999), "+OK")
+			exectest.Expect(t, b, s, "SET k0 v"+strings.Repeat("v", 999), "+OK")
 			bubbletest.Wait()
 			if left, evicted := b.Node.Data.Usage(commandtest.AID).Expires, evictedKeys(t, b, s); left < 500 || evicted > left/10 {
 				t.Errorf("%d keys are evicted, and %d candidates are left", evicted, left)
@@ -102,13 +103,13 @@ func TestWritesWaitWhileEvictionProgresses(t *testing.T) {
 		b.Executor = command.NewExecutor(command.Config{
 			Node: slowNode{b.Node}, Sessions: b.Registry, Specs: command.All(), Env: b.Env, Yield: runtime.Gosched, Log: slog.New(slog.DiscardHandler),
 		})
-		settle(t, b, asCache(t, "allkeys-lru", 0, 70_000))
+		exectest.ChangeNamespace(t, b, exectest.AsCache(t, "allkeys-lru", 0, 70_000))
 		s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 		setMany(t, b, s, "k", 0, 10_000, "v")
 		reply := make(chan string)
 		go func() { reply <- b.Do(t, s, "SET", "large", strings.Repeat("v", 50_000)) }()
 		time.Sleep(3 * time.Second) // The large write is now evicting.
-		expect(t, b, other, "SET small v", "+OK")
+		exectest.Expect(t, b, other, "SET small v", "+OK")
 		if got := <-reply; got != "+OK\r\n" {
 			t.Errorf("the large write got %q", got)
 		}

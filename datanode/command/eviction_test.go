@@ -13,6 +13,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -22,24 +23,6 @@ import (
 )
 
 const replyOOM = "-OOM command not allowed when used memory > 'maxmemory'.\r\n"
-
-// asCache returns the change that gives a namespace a policy and limits. A limit of 0 is none.
-func asCache(tb testing.TB, policy string, keys, bytes uint64) func(*atollpb.Namespace) {
-	p, err := atollpb.ParseEvictionPolicy(policy)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	return func(a *atollpb.Namespace) {
-		a.Eviction, a.Limits, a.NotifyEvents = p, &atollpb.Limits{Keys: hard(keys), Bytes: hard(bytes)}, "Eex"
-	}
-}
-
-// newCache makes namespace A a cache, and returns a session in it. No background worker runs.
-func newCache(t *testing.T, policy string, keys, bytes uint64) (*commandtest.Bench, *command.Session) {
-	b := commandtest.NewWith(t, command.All(), command.Limits{ForwardWrites: true, EvictTimeout: time.Hour})
-	settle(t, b, asCache(t, policy, keys, bytes))
-	return b, b.Session(t, commandtest.AWriteSecret)
-}
 
 // runEviction runs the background worker until the test ends.
 func runEviction(tb testing.TB, b *commandtest.Bench) {
@@ -55,7 +38,7 @@ func runEviction(tb testing.TB, b *commandtest.Bench) {
 // expectKeys checks the keys of the selected database. want is sorted and separated by spaces.
 func expectKeys(t *testing.T, b *commandtest.Bench, s *command.Session, want string) {
 	t.Helper()
-	if got := strings.Join(slices.Sorted(slices.Values(bulks(b.Do(t, s, "KEYS", "*")))), " "); got != want {
+	if got := strings.Join(slices.Sorted(slices.Values(exectest.Bulks(b.Do(t, s, "KEYS", "*")))), " "); got != want {
 		t.Errorf("the keys are %q, want %q", got, want)
 	}
 }
@@ -106,7 +89,7 @@ func TestEvictionOrder(t *testing.T) {
 		{"volatile-ttl", "HSET a f v,HEXPIRE a 50 FIELDS 1 f,SET b 1 EX 100,SET c 1 EX 200,SET d 1", "a c d"},
 	} {
 		t.Run(tt.policy, func(t *testing.T) {
-			b, s := newCache(t, tt.policy, 3, 0)
+			b, s := exectest.NewCache(t, tt.policy, 3, 0)
 			var lines [][]string
 			for l := range strings.SplitSeq(strings.ReplaceAll(tt.commands, "','", "';'"), ",") {
 				lines = append(lines, strings.Fields(strings.ReplaceAll(l, ";", ",")))
@@ -128,7 +111,7 @@ func TestEvictionKeepsHotKeys(t *testing.T) {
 	for _, policy := range []string{"allkeys-lru", "allkeys-lfu", "volatile-lru", "volatile-lfu"} {
 		for _, memory := range []int{1 << 20, 70 << 10} {
 			b := commandtest.NewWith(t, command.All(), command.Limits{EvictionBytes: memory, EvictTimeout: time.Hour})
-			settle(t, b, asCache(t, policy, 1000, 0))
+			exectest.ChangeNamespace(t, b, exectest.AsCache(t, policy, 1000, 0))
 			s := b.Session(t, commandtest.AWriteSecret)
 			setMany(t, b, s, "hot", 0, 300, "v", "EX", "999")
 			hot := []string{"TOUCH"}
@@ -149,16 +132,16 @@ func TestEvictionKeepsHotKeys(t *testing.T) {
 }
 
 func TestEvictionSparesDataThatFits(t *testing.T) {
-	b, s := newCache(t, "allkeys-lru", 2000, 0)
+	b, s := exectest.NewCache(t, "allkeys-lru", 2000, 0)
 	runEviction(t, b)
 	setMany(t, b, s, "k", 0, 2000, "v")
 	setMany(t, b, s, "k", 0, 2000, "w")
-	expect(t, b, s, "DBSIZE", ":2000")
+	exectest.Expect(t, b, s, "DBSIZE", ":2000")
 }
 
 func TestEvictionRefusals(t *testing.T) {
-	b, s := newCache(t, "volatile-lru", 2, 0)
-	expect(t, b, s, "MSET a 1 b 1", "+OK", "SET c 1", replyOOM, "SET a 2", "+OK", "GET a", "$1\r\n2",
+	b, s := exectest.NewCache(t, "volatile-lru", 2, 0)
+	exectest.Expect(t, b, s, "MSET a 1 b 1", "+OK", "SET c 1", replyOOM, "SET a 2", "+OK", "GET a", "$1\r\n2",
 		"MULTI", "+OK", "SET a 3", "+QUEUED", "SET c 1", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: OOM command not",
 		"EVAL redis.call('set','a',4);redis.call('set','c',1) 0", replyOOM, "GET a", "$1\r\n2", "EXPIRE a 99", ":1", "SET c 1", "+OK")
 	expectKeys(t, b, s, "b c")
@@ -166,67 +149,67 @@ func TestEvictionRefusals(t *testing.T) {
 		t.Errorf("INFO: %s", got)
 	}
 
-	b, s = newCache(t, "allkeys-lru", 3, 1000)
+	b, s = exectest.NewCache(t, "allkeys-lru", 3, 1000)
 	const tooLarge = " bytes, and the namespace's limit on bytes leaves room for at most 1000; nothing was written or evicted"
 	large := strings.Repeat("v", 1000)
-	expect(t, b, s, "MSET a 1 b 1", "+OK", "SET c "+large, "-OOM the write needs 1065"+tooLarge, "SETRANGE c 5000 x", "-OOM the write needs ",
+	exectest.Expect(t, b, s, "MSET a 1 b 1", "+OK", "SET c "+large, "-OOM the write needs 1065"+tooLarge, "SETRANGE c 5000 x", "-OOM the write needs ",
 		"MSET 1 1 2 2 3 3 4 4", "-OOM the write needs 4 keys", "EVAL redis.call('set','c',ARGV[1]) 0 "+large, "-OOM the write needs 1002"+tooLarge,
 		"MULTI", "+OK", "SET c "+large[:600], "+QUEUED", "SET d "+large[:600], "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: OOM the write needs")
 	expectKeys(t, b, s, "a b")
 }
 
 func TestEvictionByBytes(t *testing.T) {
-	b, s := newCache(t, "allkeys-lru", 0, 10_000)
+	b, s := exectest.NewCache(t, "allkeys-lru", 0, 10_000)
 	load(t, b, s, library("lib", "f", "return 1", ""))
 	for i := range 300 {
-		expect(t, b, s, "HSET big "+strconv.Itoa(i)+" value", ":1")
+		exectest.Expect(t, b, s, "HSET big "+strconv.Itoa(i)+" value", ":1")
 	}
 	setMany(t, b, s, "k", 0, 30, strings.Repeat("v", 1000))
 	expectKeys(t, b, s, "k21 k22 k23 k24 k25 k26 k27 k28 k29")
-	expect(t, b, s, "SET most "+strings.Repeat("v", 9500), "+OK", "FCALL f 0", ":1")
+	exectest.Expect(t, b, s, "SET most "+strings.Repeat("v", 9500), "+OK", "FCALL f 0", ":1")
 	expectKeys(t, b, s, "most")
 }
 
 // A MULTI or a script that doesn't fit is discarded and runs again. Clients must see its effects once.
 func TestEvictionForTransactionsAndScripts(t *testing.T) {
-	b, s := newCache(t, "allkeys-lru", 4, 0)
+	b, s := exectest.NewCache(t, "allkeys-lru", 4, 0)
 	sub := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, sub, "SUBSCRIBE ch", "*3")
-	expect(t, b, s, "SET a 1", "+OK", "SET b 1", "+OK", "SET c 1", "+OK", "SET n 0", "+OK",
+	exectest.Expect(t, b, sub, "SUBSCRIBE ch", "*3")
+	exectest.Expect(t, b, s, "SET a 1", "+OK", "SET b 1", "+OK", "SET c 1", "+OK", "SET n 0", "+OK",
 		"MULTI", "+OK", "INCR n", "+QUEUED", "PUBLISH ch m", "+QUEUED", "SET d 1", "+QUEUED", "SET e 1", "+QUEUED", "EXEC", "*4\r\n:1\r\n:1\r\n+OK\r\n+OK\r\n")
 	expectKeys(t, b, s, "c d e n")
-	if got := pushed(sub); got != frame("*", "message", "ch", "m") {
+	if got := exectest.Pushed(sub); got != exectest.Frame("*", "message", "ch", "m") {
 		t.Errorf("the subscriber got %q", got)
 	}
 	script := func(key string) []string {
 		return []string{"EVAL", "redis.call('set',KEYS[1],1) return redis.call('incr',KEYS[2])", "2", key, "n"}
 	}
-	if got := b.Pipeline(t, s, line("INCR n"), script("f"), script("g"), line("INCR n")); got != ":2\r\n:3\r\n:4\r\n:5\r\n" {
+	if got := b.Pipeline(t, s, exectest.Line("INCR n"), script("f"), script("g"), exectest.Line("INCR n")); got != ":2\r\n:3\r\n:4\r\n:5\r\n" {
 		t.Errorf("the scripts answered %q", got)
 	}
 	expectKeys(t, b, s, "e f g n")
-	expect(t, b, s, "MULTI", "+OK", "SET h 1", "+QUEUED", "DEL g", "+QUEUED", "EXEC", "*2") // This adds nothing in the end.
+	exectest.Expect(t, b, s, "MULTI", "+OK", "SET h 1", "+QUEUED", "DEL g", "+QUEUED", "EXEC", "*2") // This adds nothing in the end.
 	expectKeys(t, b, s, "e f h n")
 }
 
 func TestEvictionIsNoticed(t *testing.T) {
-	b, s := newCache(t, "allkeys-lru", 2, 0)
-	events, watcher, tracker := listener(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
-	w := &waiters{t: t, b: b}
-	expect(t, b, s, "SET a 1", "+OK")
-	expect(t, b, tracker, "HELLO 3", "%", "CLIENT TRACKING ON", "+OK", "GET a", "$1")
-	expect(t, b, watcher, "WATCH a", "+OK")
-	expect(t, b, s, "XGROUP CREATE s g $ MKSTREAM", "+OK")
-	w.wait(commandtest.AWriteSecret, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >")
-	expect(t, b, s, "MSET b 1 c 1", "+OK")
-	if got := <-w.replies[0]; !strings.HasPrefix(got, "-NOGROUP") && !strings.HasPrefix(got, "-UNBLOCKED") {
+	b, s := exectest.NewCache(t, "allkeys-lru", 2, 0)
+	events, watcher, tracker := exectest.ListenToEvents(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
+	w := &exectest.Waiters{T: t, Bench: b}
+	exectest.Expect(t, b, s, "SET a 1", "+OK")
+	exectest.Expect(t, b, tracker, "HELLO 3", "%", "CLIENT TRACKING ON", "+OK", "GET a", "$1")
+	exectest.Expect(t, b, watcher, "WATCH a", "+OK")
+	exectest.Expect(t, b, s, "XGROUP CREATE s g $ MKSTREAM", "+OK")
+	w.Wait(commandtest.AWriteSecret, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >")
+	exectest.Expect(t, b, s, "MSET b 1 c 1", "+OK")
+	if got := <-w.Replies[0]; !strings.HasPrefix(got, "-NOGROUP") && !strings.HasPrefix(got, "-UNBLOCKED") {
 		t.Errorf("the blocked reader got %q", got)
 	}
-	expect(t, b, watcher, "MULTI", "+OK", "EXEC", "*-1")
-	if got := pushed(tracker); !strings.Contains(got, "invalidate\r\n*1\r\n$1\r\na") {
+	exectest.Expect(t, b, watcher, "MULTI", "+OK", "EXEC", "*-1")
+	if got := exectest.Pushed(tracker); !strings.Contains(got, "invalidate\r\n*1\r\n$1\r\na") {
 		t.Errorf("the tracking client got %q", got)
 	}
-	if got := eventsOf(events); !slices.Equal(got, []string{"evicted a", "evicted s"}) || evictedKeys(t, b, s) != 2 {
+	if got := exectest.EventsOf(events); !slices.Equal(got, []string{"evicted a", "evicted s"}) || evictedKeys(t, b, s) != 2 {
 		t.Errorf("the events are %q, and evicted_keys is %d", got, evictedKeys(t, b, s))
 	}
 	if n := evictedKeys(t, b, b.Session(t, commandtest.BWriteSecret)); n != 0 {
@@ -235,8 +218,8 @@ func TestEvictionIsNoticed(t *testing.T) {
 }
 
 func TestEvictionSettings(t *testing.T) {
-	b, s := newCache(t, "allkeys-lfu", 0, 1<<20)
-	expect(t, b, s, "CONFIG GET maxmemory", "*2\r\n$9\r\nmaxmemory\r\n$7\r\n1048576", "CONFIG GET maxmemory-p*", "*2\r\n$16\r\nmaxmemory-policy\r\n$11\r\nallkeys-lfu")
+	b, s := exectest.NewCache(t, "allkeys-lfu", 0, 1<<20)
+	exectest.Expect(t, b, s, "CONFIG GET maxmemory", "*2\r\n$9\r\nmaxmemory\r\n$7\r\n1048576", "CONFIG GET maxmemory-p*", "*2\r\n$16\r\nmaxmemory-policy\r\n$11\r\nallkeys-lfu")
 	for setting, want := range map[string]string{"maxmemory": "--limit bytes=", "maxmemory-policy": "--eviction "} {
 		if got := b.Do(t, s, "CONFIG", "SET", setting, "1"); !strings.Contains(got, "atoll ns update NAME "+want) {
 			t.Errorf("CONFIG SET %s: %q", setting, got)
@@ -254,39 +237,39 @@ func TestObjectIdletimeAndFreq(t *testing.T) {
 	b := commandtest.NewClocked(t, now)
 	b.Env.Clock = now
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "SET old v", "+OK", "OBJECT IDLETIME old", ":0", "OBJECT FREQ old", "-ERR An LFU maxmemory policy is not selected")
+	exectest.Expect(t, b, s, "SET old v", "+OK", "OBJECT IDLETIME old", ":0", "OBJECT FREQ old", "-ERR An LFU maxmemory policy is not selected")
 
-	settle(t, b, asCache(t, "allkeys-lru", 100, 0))
-	expect(t, b, s, "SET k v", "+OK", "OBJECT IDLETIME k", ":0\r\n", "OBJECT IDLETIME none", "$-1", "OBJECT FREQ k", "-ERR An LFU maxmemory policy is not selected")
+	exectest.ChangeNamespace(t, b, exectest.AsCache(t, "allkeys-lru", 100, 0))
+	exectest.Expect(t, b, s, "SET k v", "+OK", "OBJECT IDLETIME k", ":0\r\n", "OBJECT IDLETIME none", "$-1", "OBJECT FREQ k", "-ERR An LFU maxmemory policy is not selected")
 	passed.Add(90)
-	expect(t, b, s, "OBJECT IDLETIME k", ":90\r\n", "OBJECT IDLETIME k", ":90\r\n", "GET k", "$1", "OBJECT IDLETIME k", ":0\r\n", "OBJECT IDLETIME old", ":90\r\n")
-	dump := bulkOf(b.Do(t, s, "DUMP", "k"))
+	exectest.Expect(t, b, s, "OBJECT IDLETIME k", ":90\r\n", "OBJECT IDLETIME k", ":90\r\n", "GET k", "$1", "OBJECT IDLETIME k", ":0\r\n", "OBJECT IDLETIME old", ":90\r\n")
+	dump := exectest.BulkOf(b.Do(t, s, "DUMP", "k"))
 	b.Do(t, s, "RESTORE", "r", "0", dump, "IDLETIME", "1000")
-	expect(t, b, s, "OBJECT IDLETIME r", ":1000\r\n")
+	exectest.Expect(t, b, s, "OBJECT IDLETIME r", ":1000\r\n")
 
-	settle(t, b, asCache(t, "volatile-lfu", 100, 0))
-	expect(t, b, s, "SET n v", "+OK", "OBJECT FREQ n", ":5\r\n", "GET n", "$1", "OBJECT FREQ n", ":6\r\n", "OBJECT FREQ none", "$-1",
+	exectest.ChangeNamespace(t, b, exectest.AsCache(t, "volatile-lfu", 100, 0))
+	exectest.Expect(t, b, s, "SET n v", "+OK", "OBJECT FREQ n", ":5\r\n", "GET n", "$1", "OBJECT FREQ n", ":6\r\n", "OBJECT FREQ none", "$-1",
 		"OBJECT IDLETIME n", "-ERR An LFU maxmemory policy is selected, idle time not tracked.")
-	b.Pipeline(t, s, slices.Repeat([][]string{line("GET n")}, 40)...)
-	expect(t, b, s, "OBJECT FREQ n", ":8\r\n", "DEL n", ":1", "SET n v", "+OK", "OBJECT FREQ n", ":5\r\n")
+	b.Pipeline(t, s, slices.Repeat([][]string{exectest.Line("GET n")}, 40)...)
+	exectest.Expect(t, b, s, "OBJECT FREQ n", ":8\r\n", "DEL n", ":1", "SET n v", "+OK", "OBJECT FREQ n", ":5\r\n")
 	b.Do(t, s, "RESTORE", "r", "0", dump, "REPLACE", "FREQ", "100")
-	expect(t, b, s, "OBJECT FREQ r", ":100\r\n")
+	exectest.Expect(t, b, s, "OBJECT FREQ r", ":100\r\n")
 }
 
 func TestEvictionForForwardedWrites(t *testing.T) {
-	primary, replica := newReplicaAndPrimary(t)
-	settle(t, primary, asCache(t, "allkeys-lru", 2, 0))
-	settle(t, replica, asCache(t, "allkeys-lru", 2, 0))
+	primary, replica := exectest.NewReplicaAndPrimary(t)
+	exectest.ChangeNamespace(t, primary, exectest.AsCache(t, "allkeys-lru", 2, 0))
+	exectest.ChangeNamespace(t, replica, exectest.AsCache(t, "allkeys-lru", 2, 0))
 	s := replica.Session(t, commandtest.AWriteSecret)
-	expect(t, replica, s, "SET a 1", "+OK", "SET b 1", "+OK", "SET c 1", "+OK", "EVAL redis.call('set','d',1) 0", "$-1",
+	exectest.Expect(t, replica, s, "SET a 1", "+OK", "SET b 1", "+OK", "SET c 1", "+OK", "EVAL redis.call('set','d',1) 0", "$-1",
 		"MULTI", "+OK", "SET e 1", "+QUEUED", "EXEC", "*1\r\n+OK")
 	expectKeys(t, primary, primary.Session(t, commandtest.AWriteSecret), "d e")
 }
 
 // A write that finds the cache full leaves a cross-connection batch, and the other connections' commands go on.
 func TestEvictionLeavesSharedBatch(t *testing.T) {
-	b, s := newCache(t, "allkeys-lru", 2, 0)
-	expect(t, b, s, "SET a 1", "+OK", "SET b 1", "+OK")
+	b, s := exectest.NewCache(t, "allkeys-lru", 2, 0)
+	exectest.Expect(t, b, s, "SET a 1", "+OK", "SET b 1", "+OK")
 	other, j := b.Session(t, commandtest.AWriteSecret), b.Executor.NewBatcher()
 	s.Out.Reset(1 << 20)
 	other.Out.Reset(1 << 20)
@@ -307,7 +290,7 @@ func TestEvictionLeavesSharedBatch(t *testing.T) {
 
 // In a large cache, the event loop evicts between its batches, and keeps the connection.
 func TestEvictionInEventLoop(t *testing.T) {
-	b, s := newCache(t, "allkeys-lru", 1000, 0)
+	b, s := exectest.NewCache(t, "allkeys-lru", 1000, 0)
 	setMany(t, b, s, "k", 0, 1000, "v")
 	var sets []string
 	for i := range 100 {
@@ -322,7 +305,7 @@ func TestEvictionInEventLoop(t *testing.T) {
 // Without the worker, an event loop keeps the spare room of a full cache free, so that no write has to wait for room.
 func TestEventLoopRestoresSpareRoom(t *testing.T) {
 	const limit, spare = 1280, 20
-	b, s := newCache(t, "allkeys-lru", limit, 0)
+	b, s := exectest.NewCache(t, "allkeys-lru", limit, 0)
 	setMany(t, b, s, "k", 0, 3*limit, "v") // By now the tracker has all names in memory.
 	for i := range 10 * spare {
 		executeShared(t, b.Executor.NewBatcher(), []*command.Session{s}, [][]redcon.Command{pipelineOf("SET new" + strconv.Itoa(i) + " v")})
@@ -340,7 +323,7 @@ func TestEventLoopWakesWorker(t *testing.T) {
 		o := storetest.Options(t, vfs.NewMem(), "data")
 		o.RowCacheBytes = 64 << 20 // The loop evicts only while the row cache has the victims.
 		b := commandtest.NewOver(t, storetest.OpenWith(t, o))
-		settle(t, b, asCache(t, "allkeys-lru", 0, limit))
+		exectest.ChangeNamespace(t, b, exectest.AsCache(t, "allkeys-lru", 0, limit))
 		s := b.Session(t, commandtest.AWriteSecret)
 		setMany(t, b, s, "k", 0, 200_000, "v")
 		runEviction(t, b)
@@ -357,29 +340,29 @@ func TestEventLoopWakesWorker(t *testing.T) {
 }
 
 func TestImportEvictsNothing(t *testing.T) {
-	b, s := newCache(t, "allkeys-lru", 1, 0)
-	importing(t, b, line("SET a 1", "+OK"), []string{"IMPORT", "BEGIN", "i", "", "0", "+OK"},
-		line("IMPORT LOAD i 0 1 REDIS NEW 0 b 0", form0("1"), "-IMPORTAT 0 LIMIT keys"), line("IMPORT APPLY i 0 1 STRICT 0 3 SET b 1", "-IMPORTAT 0 LIMIT keys"))
+	b, s := exectest.NewCache(t, "allkeys-lru", 1, 0)
+	exectest.ExpectOnNewSession(t, b, exectest.Line("SET a 1", "+OK"), []string{"IMPORT", "BEGIN", "i", "", "0", "+OK"},
+		exectest.Line("IMPORT LOAD i 0 1 REDIS NEW 0 b 0", exectest.RDBString("1"), "-IMPORTAT 0 LIMIT keys"), exectest.Line("IMPORT APPLY i 0 1 STRICT 0 3 SET b 1", "-IMPORTAT 0 LIMIT keys"))
 	expectKeys(t, b, s, "a")
 }
 
 func TestNoEvictionWhileImporting(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		b, s := newCache(t, "allkeys-lru", 2, 0)
+		b, s := exectest.NewCache(t, "allkeys-lru", 2, 0)
 		runEviction(t, b)
-		importing(t, b, []string{"IMPORT", "BEGIN", "i", "", "0", "HOLD", "+OK"}, line("IMPORT APPLY i 0 1 STRICT 0 5 MSET a 1 b 1", ":1"))
-		settle(t, b, asCache(t, "allkeys-lru", 1, 0))
+		exectest.ExpectOnNewSession(t, b, []string{"IMPORT", "BEGIN", "i", "", "0", "HOLD", "+OK"}, exectest.Line("IMPORT APPLY i 0 1 STRICT 0 5 MSET a 1 b 1", ":1"))
+		exectest.ChangeNamespace(t, b, exectest.AsCache(t, "allkeys-lru", 1, 0))
 		time.Sleep(3 * time.Second)
-		expect(t, b, s, "DBSIZE", ":2", "SET c 1", "-", "IMPORT END i 1", "+OK")
+		exectest.Expect(t, b, s, "DBSIZE", ":2", "SET c 1", "-", "IMPORT END i 1", "+OK")
 		time.Sleep(3 * time.Second)
-		expect(t, b, s, "DBSIZE", ":1")
+		exectest.Expect(t, b, s, "DBSIZE", ":1")
 	})
 }
 
 // The worker enforces a lowered limit without any write, but only where the node may change the namespace.
 func TestEvictionAfterLoweredLimit(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		b, s := newCache(t, "allkeys-random", 5000, 0)
+		b, s := exectest.NewCache(t, "allkeys-random", 5000, 0)
 		runEviction(t, b)
 		other, limit := b.Session(t, commandtest.BWriteSecret), uint64(2000)
 		setMany(t, b, s, "k", 0, 2000, "v")
@@ -397,30 +380,30 @@ func TestEvictionAfterLoweredLimit(t *testing.T) {
 		}{
 			{"on a replica", b.Node.SetReplica},
 			{"paused", func(on bool) {
-				b.Do(t, s, line(map[bool]string{true: "CLIENT PAUSE 99000 WRITE", false: "CLIENT UNPAUSE"}[on])...)
+				b.Do(t, s, exectest.Line(map[bool]string{true: "CLIENT PAUSE 99000 WRITE", false: "CLIENT UNPAUSE"}[on])...)
 			}},
 			{"read-only", nil},
 		} {
 			if tt.hinder != nil {
 				tt.hinder(true)
 			}
-			settle(t, b, func(a *atollpb.Namespace) {
-				asCache(t, "allkeys-random", limit-400, 0)(a)
+			exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) {
+				exectest.AsCache(t, "allkeys-random", limit-400, 0)(a)
 				a.ReadOnly = tt.hinder == nil
 			})
 			holds(tt.name, limit)
 			if limit -= 400; tt.hinder != nil {
 				tt.hinder(false)
 			} else {
-				settle(t, b, asCache(t, "allkeys-random", limit, 0))
+				exectest.ChangeNamespace(t, b, exectest.AsCache(t, "allkeys-random", limit, 0))
 			}
 			holds("no longer "+tt.name, limit)
 		}
-		expect(t, b, other, "DBSIZE", ":100")
+		exectest.Expect(t, b, other, "DBSIZE", ":100")
 		if b.Executor.EvictionBytes() == 0 {
 			t.Error("the cache uses no memory")
 		}
-		settle(t, b, func(*atollpb.Namespace) {})
+		exectest.ChangeNamespace(t, b, func(*atollpb.Namespace) {})
 		if holds("without a policy", limit); b.Executor.EvictionBytes() != 0 {
 			t.Errorf("without a policy, eviction holds %d bytes", b.Executor.EvictionBytes())
 		}
@@ -431,19 +414,19 @@ func TestEvictionAfterLoweredLimit(t *testing.T) {
 func TestEvictionTimeout(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.New(t)
-		settle(t, b, asCache(t, "allkeys-lru", 1, 0))
+		exectest.ChangeNamespace(t, b, exectest.AsCache(t, "allkeys-lru", 1, 0))
 		s := b.Session(t, commandtest.AWriteSecret)
-		expect(t, b, s, "SET a 1", "+OK")
+		exectest.Expect(t, b, s, "SET a 1", "+OK")
 		resume := s.StallEviction()
 		reply := make(chan string)
 		go func() { reply <- b.Do(t, s, "SET", "b", "1") }()
 		bubbletest.Wait()
-		expect(t, b, b.Session(t, commandtest.AWriteSecret), "INCR a", ":2")
+		exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "INCR a", ":2")
 		if got := <-reply; got != replyOOM {
 			t.Errorf("got %q", got)
 		}
 		resume()
-		expect(t, b, s, "SET b 1", "+OK")
+		exectest.Expect(t, b, s, "SET b 1", "+OK")
 	})
 }
 
@@ -458,7 +441,7 @@ func TestEvictionUnderManyWriters(t *testing.T) {
 		keys, bytes int64
 	}{{"allkeys-lru", 10, 0}, {"allkeys-lfu", 1000, 0}, {"volatile-ttl", 1000, 0}, {"allkeys-random", 0, 100_000}, {"volatile-lru", 0, 3000}} {
 		t.Run(fmt.Sprint(tt), func(t *testing.T) {
-			b, s := newCache(t, tt.policy, uint64(tt.keys), uint64(tt.bytes))
+			b, s := exectest.NewCache(t, tt.policy, uint64(tt.keys), uint64(tt.bytes))
 			runEviction(t, b)
 			value := strings.Repeat("v", 100)
 			var all sync.WaitGroup
@@ -469,11 +452,11 @@ func TestEvictionUnderManyWriters(t *testing.T) {
 						key := fmt.Sprintf("%02d:%04d", w, i)
 						switch set := "SET " + key + " " + value + " EX 999"; i % 5 {
 						case 0:
-							expect(t, b, s, "MULTI", "+OK", set, "+QUEUED", "EXEC", "*1\r\n+OK")
+							exectest.Expect(t, b, s, "MULTI", "+OK", set, "+QUEUED", "EXEC", "*1\r\n+OK")
 						case 1:
-							expect(t, b, s, "EVAL return(redis.call('set',KEYS[1],ARGV[1],'ex',999)) 1 "+key+" "+value, "+OK")
+							exectest.Expect(t, b, s, "EVAL return(redis.call('set',KEYS[1],ARGV[1],'ex',999)) 1 "+key+" "+value, "+OK")
 						default:
-							expect(t, b, s, set, "+OK")
+							exectest.Expect(t, b, s, set, "+OK")
 						}
 						if now := b.Node.Data.Usage(commandtest.AID); tt.keys > 0 && now.Keys > tt.keys || tt.bytes > 0 && now.Bytes > tt.bytes {
 							t.Errorf("the namespace holds %+v", now)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
@@ -16,8 +17,8 @@ import (
 // nodeInDebt returns a node on which the commands of namespace A must wait for 8 seconds.
 func nodeInDebt(t *testing.T) *heavyNode {
 	n := newHeavyNode(t)
-	limitExecution(t, n.Bench, 100)
-	expect(t, n.Bench, n.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1", "HEAVY k 1000", "+OK")
+	exectest.LimitExecution(t, n.Bench, 100)
+	exectest.Expect(t, n.Bench, n.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1", "HEAVY k 1000", "+OK")
 	return n
 }
 
@@ -27,7 +28,7 @@ func TestExportQueuesBehindDelayedCommands(t *testing.T) {
 		s, began := n.Session(t, commandtest.AWriteSecret), time.Now()
 		var client sync.WaitGroup
 		defer client.Wait()
-		client.Go(func() { expect(t, n.Bench, s, "HEAVY k 1000", "+OK") })
+		client.Go(func() { exectest.Expect(t, n.Bench, s, "HEAVY k 1000", "+OK") })
 		bubbletest.Wait()
 		if got := n.Do(t, n.Session(t, commandtest.AWriteSecret), "SYNC"); !strings.Contains(got, "REDIS") || time.Since(began) < 17*time.Second {
 			t.Errorf("got %.20q after %v, before the earlier command's debt was paid", got, time.Since(began))
@@ -38,16 +39,16 @@ func TestExportQueuesBehindDelayedCommands(t *testing.T) {
 func TestWaitForTurnCountsAsLimited(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		n := newHeavyNode(t)
-		limitExecution(t, n.Bench, 1000)
+		exectest.LimitExecution(t, n.Bench, 1000)
 		s := n.Session(t, commandtest.AWriteSecret)
 		var client sync.WaitGroup
-		client.Go(func() { expect(t, n.Bench, s, "HEAVY k 10000", "+OK") })
+		client.Go(func() { exectest.Expect(t, n.Bench, s, "HEAVY k 10000", "+OK") })
 		bubbletest.Wait()
 		if got := runForAPI(t.Context(), n.Bench, commandtest.AID, false, "HEAVY other 1", func() {}); got != adminapi.CodeTooMuch {
 			t.Errorf("a request of the API gets %s", got)
 		}
 		client.Wait()
-		if got := namespaceFigure(t, n.Bench, "namespace_limited_commands"); got != 1 {
+		if got := exectest.NamespaceFigure(t, n.Bench, "namespace_limited_commands"); got != 1 {
 			t.Errorf("%d commands count as limited, want 1", got)
 		}
 	})
@@ -56,12 +57,12 @@ func TestWaitForTurnCountsAsLimited(t *testing.T) {
 func TestOperatorRequestAddsNoDebt(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		n := newHeavyNode(t)
-		limitExecution(t, n.Bench, 100)
+		exectest.LimitExecution(t, n.Bench, 100)
 		if err := n.Executor.RunForOperator(context.Background(), commandtest.AID, []byte("HEAVYSET"), []byte("k"), []byte("60000")); err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		if got := namespaceFigure(t, n.Bench, "namespace_execution_usec"); got != 60e6 || time.Since(began) != 0 {
+		if got := exectest.NamespaceFigure(t, n.Bench, "namespace_execution_usec"); got != 60e6 || time.Since(began) != 0 {
 			t.Errorf("%d µs of execution time, and a client has waited for %v", got, time.Since(began))
 		}
 	})
@@ -85,7 +86,7 @@ func TestExemptFromExecutionLimit(t *testing.T) {
 }
 
 func TestP9ExemptionsFromExecutionLimitAreBounded(t *testing.T) {
-	for _, lines := range [][][]string{slices.Repeat(words("CLIENT LIST"), 30), words("SUBSCRIBE" + strings.Repeat(" channel", 1000))} {
+	for _, lines := range [][][]string{slices.Repeat(exectest.Words("CLIENT LIST"), 30), exectest.Words("SUBSCRIBE" + strings.Repeat(" channel", 1000))} {
 		bubbletest.Run(t, func(t *testing.T) {
 			n := nodeInDebt(t)
 			s, began := n.Session(t, commandtest.AWriteSecret), time.Now()
@@ -105,10 +106,10 @@ func TestStaleBatchKeepsTheLimit(t *testing.T) {
 		n := newHeavyNode(t)
 		s := n.Session(t, commandtest.AWriteSecret)
 		s.SetMeterLimit(100)
-		expect(t, n.Bench, s, "HEAVY k 1000", "+OK")
-		limitExecution(t, n.Bench, 100)
+		exectest.Expect(t, n.Bench, s, "HEAVY k 1000", "+OK")
+		exectest.LimitExecution(t, n.Bench, 100)
 		began := time.Now()
-		if expect(t, n.Bench, s, "GET k", "$-1"); time.Since(began) < 7*time.Second {
+		if exectest.Expect(t, n.Bench, s, "GET k", "$-1"); time.Since(began) < 7*time.Second {
 			t.Errorf("the debt was gone after %v", time.Since(began))
 		}
 	})
@@ -125,7 +126,7 @@ func TestExportLeavesTheQueue(t *testing.T) {
 			if bubbletest.Wait(); stops {
 				s.InterruptWaits()
 			} else {
-				limitExecution(t, n.Bench, 0)
+				exectest.LimitExecution(t, n.Bench, 0)
 				n.Executor.CloseRevokedSessions(n.Node.Views.Current(), []uint64{commandtest.AID}, time.Now())
 			}
 			if client.Wait(); strings.Contains(got, "REDIS") == stops || time.Since(began) > time.Second {
@@ -136,12 +137,12 @@ func TestExportLeavesTheQueue(t *testing.T) {
 }
 
 func TestGoneClientOfReplicaConsumesNothing(t *testing.T) {
-	for _, lines := range [][][]string{words("LPOP l", "LPOP l"), words("MULTI", "LPOP l", "EXEC")} {
+	for _, lines := range [][][]string{exectest.Words("LPOP l", "LPOP l"), exectest.Words("MULTI", "LPOP l", "EXEC")} {
 		t.Run(lines[0][0], func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
 				primary := nodeInDebt(t)
 				replica := replicaOf(t, primary)
-				limitExecution(t, replica.Bench, 100)
+				exectest.LimitExecution(t, replica.Bench, 100)
 				w, gone := &waitScene{s: replica.Session(t, commandtest.AWriteSecret)}, make(chan struct{})
 				w.connect(t, gone)
 				var client sync.WaitGroup
@@ -153,7 +154,7 @@ func TestGoneClientOfReplicaConsumesNothing(t *testing.T) {
 				close(gone)
 				client.Wait()
 				time.Sleep(time.Minute)
-				expect(t, primary.Bench, primary.Session(t, commandtest.AWriteSecret), "LLEN l", ":1")
+				exectest.Expect(t, primary.Bench, primary.Session(t, commandtest.AWriteSecret), "LLEN l", ":1")
 			})
 		})
 	}

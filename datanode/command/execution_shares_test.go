@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
@@ -73,10 +74,10 @@ func TestFairSharesWithoutLimits(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	forms := map[string][][]string{
 		"read":        heavyForms["read"],
-		"transaction": words("MULTI", "HEAVY k 343", "EXEC"),
-		"script":      words("EVAL_RO return(redis.call('HEAVY',KEYS[1],343)) 1 k"),
-		"pipeline":    words("EXISTS k", "HEAVY k 100", "EXISTS k", "HEAVY k 100"),
-		"very long":   words("HEAVY k 1900"),
+		"transaction": exectest.Words("MULTI", "HEAVY k 343", "EXEC"),
+		"script":      exectest.Words("EVAL_RO return(redis.call('HEAVY',KEYS[1],343)) 1 k"),
+		"pipeline":    exectest.Words("EXISTS k", "HEAVY k 100", "EXISTS k", "HEAVY k 100"),
+		"very long":   exectest.Words("HEAVY k 1900"),
 	}
 	for name, lines := range forms {
 		for _, c := range []struct {
@@ -108,15 +109,15 @@ func TestFairSharesWithoutLimits(t *testing.T) {
 func TestShareDoesNotStopItsNamespace(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		n := newSharedNode(t, 2)
-		large := n.repeat(t, commandtest.AWriteSecret, 4, words("HEAVY k 100"))
-		n.repeat(t, commandtest.BWriteSecret, 1, words("HEAVY k 100"))
+		large := n.repeat(t, commandtest.AWriteSecret, 4, exectest.Words("HEAVY k 100"))
+		n.repeat(t, commandtest.BWriteSecret, 1, exectest.Words("HEAVY k 100"))
 		time.Sleep(time.Second)
 		began := time.Now()
-		expect(t, n.Bench, n.Session(t, commandtest.AWriteSecret), "GET k", "$-1", "PING", "+PONG")
+		exectest.Expect(t, n.Bench, n.Session(t, commandtest.AWriteSecret), "GET k", "$-1", "PING", "+PONG")
 		if took := time.Since(began); took != 0 {
 			t.Errorf("short commands have waited for %v", took)
 		}
-		n.repeat(t, commandtest.AWriteSecret, 1, words("HEAVY endless 40000"))
+		n.repeat(t, commandtest.AWriteSecret, 1, exectest.Words("HEAVY endless 40000"))
 		if rounds := measureRounds(large)[0]; rounds < 190 || rounds > 210 {
 			t.Errorf("%v commands of 100 ms in 20 s", rounds)
 		}

@@ -2,12 +2,12 @@ package command_test
 
 import (
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/internal/limit/work"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
@@ -27,7 +27,7 @@ func TestDeletionsGoOnInDebt(t *testing.T) {
 		"expiry": {"SET # v PX 10", func(*atollpb.Namespace) {}},
 		"eviction": {"SET # v", func(ns *atollpb.Namespace) {
 			ns.Eviction, _ = atollpb.ParseEvictionPolicy("allkeys-random")
-			ns.Limits.Keys = hard(1)
+			ns.Limits.Keys = exectest.HardLimit(1)
 		}},
 	} {
 		bubbletest.Run(t, func(t *testing.T) {
@@ -42,12 +42,12 @@ func TestDeletionsGoOnInDebt(t *testing.T) {
 			}
 			b := commandtest.NewOver(t, storetest.OpenWith(t, o))
 			bench.Store(b)
-			mustRun(t, b, b.Session(t, commandtest.AWriteSecret), numbered(keys, c.write)...)
-			settle(t, b, func(ns *atollpb.Namespace) {
-				ns.Limits = &atollpb.Limits{ExecutionMsPerSecond: hard(100)}
+			exectest.MustRun(t, b, b.Session(t, commandtest.AWriteSecret), exectest.Numbered(keys, c.write)...)
+			exectest.ChangeNamespace(t, b, func(ns *atollpb.Namespace) {
+				ns.Limits = &atollpb.Limits{ExecutionMsPerSecond: exectest.HardLimit(100)}
 				c.change(ns)
 			})
-			expect(t, b, b.Session(t, commandtest.AWriteSecret), "EXISTS k", ":0")
+			exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "EXISTS k", ":0")
 			b.Executor.WorkMeter().Charge(commandtest.AID, work.Index, time.Minute)
 			runEviction(t, b)
 
@@ -60,29 +60,12 @@ func TestDeletionsGoOnInDebt(t *testing.T) {
 			if left > 1 {
 				t.Errorf("%s: %d keys are left at the end", name, left)
 			}
-			got := time.Duration(namespaceFigure(t, b, "namespace_execution_usec"))*time.Microsecond - time.Minute
+			got := time.Duration(exectest.NamespaceFigure(t, b, "namespace_execution_usec"))*time.Microsecond - time.Minute
 			if want := time.Duration(keys-left) * each; got != want {
 				t.Errorf("%s: %v are charged, want %v", name, got, want)
 			}
 		})
 	}
-}
-
-// stayInDebt charges namespace A, which has a limit of a tenth, as if long commands were queueing. It is out of debt for a few
-// milliseconds every ten seconds.
-func stayInDebt(t *testing.T, b *commandtest.Bench) {
-	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "EXISTS k", ":0") // This gives the meter its limit.
-	b.Executor.ChargeConnection(s, time.Second)
-	var commands sync.WaitGroup
-	t.Cleanup(commands.Wait)
-	commands.Go(func() {
-		for t.Context().Err() == nil {
-			b.Do(t, s, "EXISTS", "k")
-			time.Sleep(time.Millisecond)
-			b.Executor.ChargeConnection(s, time.Second)
-		}
-	})
 }
 
 // The executor's clock stands still, so only the timer of a large commit can charge anything.
@@ -95,8 +78,8 @@ func TestOnlyLargeWritesAreChargedForTheirCommit(t *testing.T) {
 		keys[i] = strconv.Itoa(i)
 	}
 	for _, name := range []string{"EXISTS", "MSET"} {
-		b.Do(t, s, line(name, keys...)...)
-		if charged := namespaceFigure(t, b, "namespace_execution_usec"); (charged > 0) != (name == "MSET") {
+		b.Do(t, s, exectest.Line(name, keys...)...)
+		if charged := exectest.NamespaceFigure(t, b, "namespace_execution_usec"); (charged > 0) != (name == "MSET") {
 			t.Errorf("%s is charged %d µs", name, charged)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -65,27 +66,11 @@ func replicaOf(t *testing.T, n *heavyNode) *heavyNode {
 	return replica
 }
 
-func limitExecution(t *testing.T, b *commandtest.Bench, ms uint64) {
-	bound(t, b, &atollpb.Limits{ExecutionMsPerSecond: hard(ms)})
-}
-
-// namespaceFigure returns a number from INFO namespace of namespace A, which must not be in debt.
-func namespaceFigure(t *testing.T, b *commandtest.Bench, field string) int {
-	t.Helper()
-	_, rest, _ := strings.Cut(b.Do(t, b.Session(t, commandtest.AWriteSecret), "INFO", "namespace"), field+":")
-	text, _, _ := strings.Cut(rest, "\r")
-	n, err := strconv.Atoi(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return n
-}
-
 // heavyForms are the ways to send a command of 343 ms.
 var heavyForms = map[string][][]string{
-	"read":        words("HEAVY k 343"),
-	"write":       words("HEAVYSET k 343"),
-	"transaction": words("MULTI", "HEAVYSET k 343", "EXEC"),
+	"read":        exectest.Words("HEAVY k 343"),
+	"write":       exectest.Words("HEAVYSET k 343"),
+	"transaction": exectest.Words("MULTI", "HEAVYSET k 343", "EXEC"),
 	"script":      {{"EVAL", "redis.call('SET', KEYS[1], 'v') return redis.call('HEAVYSET', KEYS[1], 343)", "1", "k"}},
 }
 
@@ -101,7 +86,7 @@ func TestExecutionTimeCountsOnceWhereTheWorkIsDone(t *testing.T) {
 					}
 				}
 				reply := entry.Pipeline(t, entry.Session(t, commandtest.AWriteSecret), lines...)
-				got := [2]int{namespaceFigure(t, primary.Bench, "namespace_execution_usec"), namespaceFigure(t, replica.Bench, "namespace_execution_usec")}
+				got := [2]int{exectest.NamespaceFigure(t, primary.Bench, "namespace_execution_usec"), exectest.NamespaceFigure(t, replica.Bench, "namespace_execution_usec")}
 				if got != want || !strings.HasSuffix(reply, "+OK\r\n") {
 					t.Errorf("%s, forwarded %t: the reply is %q, and the primary and the replica count %v µs, want %v", name, forwarded, reply, got, want)
 				}
@@ -114,14 +99,14 @@ func TestWaitsAreNoExecutionTime(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		n := newHeavyNode(t)
 		s := n.Session(t, commandtest.AWriteSecret)
-		expect(t, n.Bench, s, "BLPOP l 5", "*-1", "WAIT 1 5000", ":0", "CLIENT PAUSE 5000 WRITE", "+OK", "SET k v", "+OK")
+		exectest.Expect(t, n.Bench, s, "BLPOP l 5", "*-1", "WAIT 1 5000", ":0", "CLIENT PAUSE 5000 WRITE", "+OK", "SET k v", "+OK")
 		if got := runForAPI(t.Context(), n.Bench, commandtest.AID, false, "HEAVY k 7", func() {}); !strings.Contains(got, "OK") {
 			t.Error(got)
 		}
-		if got := namespaceFigure(t, n.Bench, "namespace_execution_usec"); got != 7000 {
+		if got := exectest.NamespaceFigure(t, n.Bench, "namespace_execution_usec"); got != 7000 {
 			t.Errorf("%d µs of execution time, want only those of the API's command", got)
 		}
-		if got := namespaceFigure(t, n.Bench, "namespace_logged_bytes"); got < 2 || got > 100 {
+		if got := exectest.NamespaceFigure(t, n.Bench, "namespace_logged_bytes"); got < 2 || got > 100 {
 			t.Errorf("a short SET has logged %d bytes", got)
 		}
 	})
@@ -137,9 +122,9 @@ func TestExecutionLimit(t *testing.T) {
 				entry := primary
 				if forwarded && name != "read" {
 					entry = replicaOf(t, primary)
-					limitExecution(t, entry.Bench, 100)
+					exectest.LimitExecution(t, entry.Bench, 100)
 				}
-				limitExecution(t, primary.Bench, 100)
+				exectest.LimitExecution(t, primary.Bench, 100)
 				var pipeline [][]string
 				for range depth {
 					pipeline = append(pipeline, lines...)
@@ -158,8 +143,8 @@ func TestExecutionLimit(t *testing.T) {
 				if held := primary.Node.OpenHandleCount(); held != 0 {
 					t.Errorf("%s: the delayed sessions hold %d store handles", name, held)
 				}
-				expect(t, primary.Bench, primary.Session(t, commandtest.BWriteSecret), "SET k v", "+OK")
-				expect(t, primary.Bench, primary.Session(t, commandtest.AWriteSecret), "PING", "+PONG", "SCRIPT KILL", "-NOTBUSY")
+				exectest.Expect(t, primary.Bench, primary.Session(t, commandtest.BWriteSecret), "SET k v", "+OK")
+				exectest.Expect(t, primary.Bench, primary.Session(t, commandtest.AWriteSecret), "PING", "+PONG", "SCRIPT KILL", "-NOTBUSY")
 				if took := time.Since(began); took != 2*time.Second {
 					t.Errorf("%s: the neighbour and the exempt commands were delayed until %v", name, took)
 				}
@@ -178,8 +163,8 @@ func TestExecutionLimitChanges(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		n := newHeavyNode(t)
 		s := n.Session(t, commandtest.AWriteSecret)
-		limitExecution(t, n.Bench, 1)
-		expect(t, n.Bench, s, "HEAVY k 201", "+OK") // The debt is just under 200 ms.
+		exectest.LimitExecution(t, n.Bench, 1)
+		exectest.Expect(t, n.Bench, s, "HEAVY k 201", "+OK") // The debt is just under 200 ms.
 		if got := runForAPI(t.Context(), n.Bench, commandtest.AID, false, "GET k", func() {}); got != adminapi.CodeTooMuch {
 			t.Errorf("a request of the API gets %s", got)
 		}
@@ -188,16 +173,16 @@ func TestExecutionLimitChanges(t *testing.T) {
 			want  time.Duration
 		}{{100, 2 * time.Second}, {0, 0}} {
 			var client sync.WaitGroup
-			client.Go(func() { expect(t, n.Bench, s, "GET k", "$-1") })
+			client.Go(func() { exectest.Expect(t, n.Bench, s, "GET k", "$-1") })
 			bubbletest.Wait()
 			began := time.Now()
-			limitExecution(t, n.Bench, c.limit)
+			exectest.LimitExecution(t, n.Bench, c.limit)
 			if client.Wait(); (time.Since(began) - c.want).Abs() > 50*time.Millisecond {
 				t.Errorf("after the limit became %d, the command waited for %v, want %v", c.limit, time.Since(began), c.want)
 			}
-			expect(t, n.Bench, s, "HEAVY k 1000", "+OK")
+			exectest.Expect(t, n.Bench, s, "HEAVY k 1000", "+OK")
 		}
-		if got := namespaceFigure(t, n.Bench, "namespace_limited_commands"); got != 3 {
+		if got := exectest.NamespaceFigure(t, n.Bench, "namespace_limited_commands"); got != 3 {
 			t.Errorf("%d commands count as limited, want 3", got)
 		}
 	})
@@ -207,13 +192,13 @@ func TestExportPausesForTheDebt(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		n := newHeavyNode(t)
 		s := n.Session(t, commandtest.AWriteSecret)
-		limitExecution(t, n.Bench, 100)
-		expect(t, n.Bench, s, "SET k v", "+OK", "HEAVY k 1000", "+OK")
+		exectest.LimitExecution(t, n.Bench, 100)
+		exectest.Expect(t, n.Bench, s, "SET k v", "+OK", "HEAVY k 1000", "+OK")
 		began := time.Now()
 		if got := n.Do(t, s, "SYNC"); !strings.Contains(got, "REDIS") || (time.Since(began)-8*time.Second).Abs() > 50*time.Millisecond {
 			t.Errorf("got %q after %v", got, time.Since(began))
 		}
-		if got := namespaceFigure(t, n.Bench, "namespace_execution_usec"); got != 1e6 {
+		if got := exectest.NamespaceFigure(t, n.Bench, "namespace_execution_usec"); got != 1e6 {
 			t.Errorf("%d µs of execution time, but the pause must not count", got)
 		}
 	})
@@ -226,7 +211,7 @@ func TestLoadIsSteady(t *testing.T) {
 	} {
 		bubbletest.Run(t, func(t *testing.T) {
 			n := newHeavyNode(t)
-			limitExecution(t, n.Bench, c.limit)
+			exectest.LimitExecution(t, n.Bench, c.limit)
 			u := &uses{t, n.Bench, command.NewUsage(n.Executor), time.Now(), map[string]*atollpb.TokenUse{}, map[uint64]*atollpb.NamespaceUse{}}
 			u.u.Collect(n.Node.Views.Current(), n.Node.Data, u.now)
 			var client sync.WaitGroup
@@ -238,7 +223,7 @@ func TestLoadIsSteady(t *testing.T) {
 				}
 			})
 			for second := range 120 {
-				n.Pipeline(t, other, words("GET k", "GET k", "GET k", "GET k")...)
+				n.Pipeline(t, other, exectest.Words("GET k", "GET k", "GET k", "GET k")...)
 				time.Sleep(time.Second)
 				u.collect()
 				a, load := u.spaces[commandtest.AID], u.u.NodeLoad()
@@ -269,9 +254,9 @@ func TestLoadIsSteady(t *testing.T) {
 func TestLatencyOfOneSlowCommand(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		n := newHeavyNode(t)
-		bound(t, n.Bench, &atollpb.Limits{ExecutionMsPerSecond: &atollpb.Limit{Soft: 50}})
+		exectest.SetLimits(t, n.Bench, &atollpb.Limits{ExecutionMsPerSecond: &atollpb.Limit{Soft: 50}})
 		u := &uses{t, n.Bench, command.NewUsage(n.Executor), time.Now(), map[string]*atollpb.TokenUse{}, map[uint64]*atollpb.NamespaceUse{}}
-		n.Pipeline(t, n.Session(t, commandtest.AWriteSecret), words("GET k", "GET k", "HEAVY k 100", "GET k")...)
+		n.Pipeline(t, n.Session(t, commandtest.AWriteSecret), exectest.Words("GET k", "GET k", "HEAVY k 100", "GET k")...)
 		u.collect()
 		if a := u.spaces[commandtest.AID]; a.LatencyP99Ns < 100e6 || a.Activity.ExecutionNs != 100e6 || len(a.Activity.Latencies) != 2 || len(a.OverSoft) != 1 {
 			t.Errorf("the usage is %v", a)

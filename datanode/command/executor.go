@@ -77,7 +77,7 @@ type Executor struct {
 	delayed           atomic.Int64 // The number of sessions that wait for something other than keys, such as a pause or replicas.
 	shutdown          func()
 	yield             func()
-	requestBudget     func() time.Duration // Returns Limits.LoopBudget, except in tests.
+	requestBudget     func() time.Duration // Returns Limits.LoopBudget, unless exectest.SetRequestBudget replaces it.
 	started           time.Time
 	version           string
 	zone              string

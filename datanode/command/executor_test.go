@@ -9,33 +9,15 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// exchange is one command line and its reply; a reply that ends in … is a prefix.
-type exchange struct{ send, want string }
-
-func play(t *testing.T, b *commandtest.Bench, s *command.Session, script []exchange) {
-	t.Helper()
-	for _, x := range script {
-		got := b.Do(t, s, strings.Fields(x.send)...)
-		if prefix, ok := strings.CutSuffix(x.want, "…"); ok {
-			if !strings.HasPrefix(got, prefix) {
-				t.Errorf("%s answered %q, want it to begin with %q", x.send, got, prefix)
-			}
-			continue
-		}
-		if got != x.want {
-			t.Errorf("%s answered %q, want %q", x.send, got, x.want)
-		}
-	}
-}
-
 func TestConnectionCommands(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, "")
-	play(t, b, s, []exchange{
+	exectest.Play(t, b, s, []exectest.Exchange{
 		{"PING hi", "-NOAUTH Authentication required.\r\n"},
 		{"GET", "-ERR wrong number of arguments for 'get' command\r\n"},
 		{"foo", "-ERR unknown command 'foo', with args beginning with: \r\n"},
@@ -114,7 +96,7 @@ func TestClientReply(t *testing.T) {
 func TestOpenDefaultNamespace(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Registry.Open(command.Peer{Loopback: true}, 0, b.Env.Clock(), nil)
-	play(t, b, s, []exchange{
+	exectest.Play(t, b, s, []exectest.Exchange{
 		{"NAMESPACE CURRENT", "$11\r\n__namespace\r\n"},
 		{"SET k v", "+OK\r\n"},
 		{"NAMESPACE GET *", "-ERR admin permission required to perform the command\r\n"},
@@ -135,14 +117,14 @@ func TestPingReportsDamageToLocalClients(t *testing.T) {
 	near := b.Registry.Open(command.Peer{SameHost: true}, 0, b.Env.Clock(), nil)
 	open := b.Registry.Open(command.Peer{SameHost: true, Loopback: true}, 0, b.Env.Clock(), nil)
 	far := b.Registry.Open(command.Peer{}, 0, b.Env.Clock(), nil)
-	play(t, b, open, []exchange{{"PING", "+PONG\r\n"}})
+	exectest.Play(t, b, open, []exectest.Exchange{{"PING", "+PONG\r\n"}})
 	for _, s := range []*command.Session{near, far} {
-		play(t, b, s, []exchange{{"PING", "-NOAUTH Authentication required.\r\n"}})
+		exectest.Play(t, b, s, []exectest.Exchange{{"PING", "-NOAUTH Authentication required.\r\n"}})
 	}
 	b.Node.Data.SetReadOnlyIfCorrupt(store.Damage{Err: store.ErrDamage})
-	play(t, b, near, []exchange{{"PING", "-DAMAGED …"}, {"GET k", "-NOAUTH Authentication required.\r\n"}})
-	play(t, b, open, []exchange{{"PING", "-DAMAGED …"}, {"GET k", "$-1\r\n"}})
-	play(t, b, far, []exchange{{"PING", "-NOAUTH Authentication required.\r\n"}})
+	exectest.Play(t, b, near, []exectest.Exchange{{"PING", "-DAMAGED …"}, {"GET k", "-NOAUTH Authentication required.\r\n"}})
+	exectest.Play(t, b, open, []exectest.Exchange{{"PING", "-DAMAGED …"}, {"GET k", "$-1\r\n"}})
+	exectest.Play(t, b, far, []exectest.Exchange{{"PING", "-NOAUTH Authentication required.\r\n"}})
 }
 
 func TestRevocationEndsTheSession(t *testing.T) {
@@ -191,15 +173,15 @@ func TestNamespaceCommands(t *testing.T) {
 		b.Node.OnNamespaces = func(command.NamespaceCall) (command.NamespaceResult, error) {
 			return command.NamespaceResult{Status: status, Message: "name has a space"}, nil
 		}
-		play(t, b, s, []exchange{{"NAMESPACE ADD x secret", want}})
+		exectest.Play(t, b, s, []exectest.Exchange{{"NAMESPACE ADD x secret", want}})
 	}
 	b.Node.OnNamespaces = func(command.NamespaceCall) (command.NamespaceResult, error) {
 		return command.NamespaceResult{}, command.ErrRevoked
 	}
 	const revoked = "-NOAUTH this connection's token was revoked or has expired, or its namespace was deleted\r\n"
-	play(t, b, s, []exchange{{"NAMESPACE ADD x secret", revoked}, {"CONFIG SET notify-keyspace-events KEA", revoked}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"NAMESPACE ADD x secret", revoked}, {"CONFIG SET notify-keyspace-events KEA", revoked}})
 	n := len(b.Node.Calls)
-	play(t, b, s, []exchange{
+	exectest.Play(t, b, s, []exectest.Exchange{
 		{"NAMESPACE ADD __namespace s", "-ERR forbidden to add the default namespace\r\n"},
 		{"NAMESPACE DEL __namespace", "-ERR forbidden to delete the default namespace\r\n"},
 		{"NAMESPACE ADD x", "-ERR wrong number of arguments for 'namespace|add' command\r\n"},
@@ -214,7 +196,7 @@ func TestNamespaceCommands(t *testing.T) {
 
 	// The metadata leader receives the caller's token ID and address.
 	b.Node.OnNamespaces, s.Peer.Remote = nil, "10.0.0.1:5"
-	play(t, b, s, []exchange{{"NAMESPACE DEL x", "+OK\r\n"}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"NAMESPACE DEL x", "+OK\r\n"}})
 	if asked := b.Node.Calls[n:]; len(asked) != 1 || asked[0].TokenID != "t-admin" || asked[0].Client != "10.0.0.1:5" {
 		t.Errorf("asked by %+v", asked)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -25,17 +26,17 @@ func addExemptToken(t *testing.T, b *commandtest.Bench, role atollpb.Role) {
 
 func TestExemptReadsSpendNoRates(t *testing.T) {
 	for name, limits := range map[string]*atollpb.Limits{
-		"commands": {CommandsPerSecond: hard(1)}, "requests": {InBytesPerSecond: hard(1)}, "replies": {OutBytesPerSecond: hard(1)},
+		"commands": {CommandsPerSecond: exectest.HardLimit(1)}, "requests": {InBytesPerSecond: exectest.HardLimit(1)}, "replies": {OutBytesPerSecond: exectest.HardLimit(1)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := commandtest.NewFrozen(t)
 			addExemptToken(t, b, atollpb.Role_ROLE_READ_ONLY)
 			tool, app := b.Session(t, exemptSecret), b.Session(t, commandtest.AWriteSecret)
-			expect(t, b, app, "SET k v", "+OK")
-			bound(t, b, limits)
-			expect(t, b, tool, "GET k", "$1", "EVAL_RO return(redis.call('GET','k')) 0", "$1", "MULTI", "+OK", "GET k", "+QUEUED", "EXEC", "*1", "SET k w", "-NOPERM")
-			expect(t, b, app, "GET k", "$1", "GET k", "-LIMIT")
-			expect(t, b, tool, "GET k", "$1", "AUTH "+commandtest.AReadSecret, "+OK", "GET k", "-LIMIT", "AUTH "+exemptSecret, "+OK", "GET k", "$1")
+			exectest.Expect(t, b, app, "SET k v", "+OK")
+			exectest.SetLimits(t, b, limits)
+			exectest.Expect(t, b, tool, "GET k", "$1", "EVAL_RO return(redis.call('GET','k')) 0", "$1", "MULTI", "+OK", "GET k", "+QUEUED", "EXEC", "*1", "SET k w", "-NOPERM")
+			exectest.Expect(t, b, app, "GET k", "$1", "GET k", "-LIMIT")
+			exectest.Expect(t, b, tool, "GET k", "$1", "AUTH "+commandtest.AReadSecret, "+OK", "GET k", "-LIMIT", "AUTH "+exemptSecret, "+OK", "GET k", "$1")
 		})
 	}
 }
@@ -43,72 +44,72 @@ func TestExemptReadsSpendNoRates(t *testing.T) {
 func TestWritesAreNeverExempt(t *testing.T) {
 	b := commandtest.NewFrozen(t)
 	addExemptToken(t, b, atollpb.Role_ROLE_READ_ONLY)
-	bound(t, b, &atollpb.Limits{Keys: hard(1)})
+	exectest.SetLimits(t, b, &atollpb.Limits{Keys: exectest.HardLimit(1)})
 	app := b.Session(t, commandtest.AWriteSecret)
-	got := b.Pipeline(t, app, words("MULTI", "SET a 1", "AUTH "+exemptSecret, "EXEC")...)
+	got := b.Pipeline(t, app, exectest.Words("MULTI", "SET a 1", "AUTH "+exemptSecret, "EXEC")...)
 	if !strings.Contains(got, "can't switch") {
 		t.Errorf("a transaction that becomes exempt gets %q", got)
 	}
-	expect(t, b, app, "SET b 1", "-LIMIT keys")
+	exectest.Expect(t, b, app, "SET b 1", "-LIMIT keys")
 	addExemptToken(t, b, atollpb.Role_ROLE_READ_WRITE) // The metadata service refuses such a token.
-	expect(t, b, b.Session(t, exemptSecret), "SET b 1", "-LIMIT keys")
+	exectest.Expect(t, b, b.Session(t, exemptSecret), "SET b 1", "-LIMIT keys")
 }
 
 func TestExemptConnectionsTakeNoSlot(t *testing.T) {
 	b := commandtest.New(t)
 	addExemptToken(t, b, atollpb.Role_ROLE_READ_ONLY)
-	bound(t, b, &atollpb.Limits{Connections: hard(1)})
+	exectest.SetLimits(t, b, &atollpb.Limits{Connections: exectest.HardLimit(1)})
 	first, app, second := b.Session(t, ""), b.Session(t, ""), b.Session(t, "")
-	expect(t, b, first, "AUTH "+exemptSecret, "+OK")
-	expect(t, b, app, "AUTH "+commandtest.AWriteSecret, "+OK")
-	expect(t, b, second, "AUTH "+exemptSecret, "+OK", "AUTH "+commandtest.AWriteSecret, "-LIMIT connections")
-	expect(t, b, app, "AUTH "+exemptSecret, "+OK")
-	expect(t, b, second, "AUTH "+commandtest.AWriteSecret, "+OK")
+	exectest.Expect(t, b, first, "AUTH "+exemptSecret, "+OK")
+	exectest.Expect(t, b, app, "AUTH "+commandtest.AWriteSecret, "+OK")
+	exectest.Expect(t, b, second, "AUTH "+exemptSecret, "+OK", "AUTH "+commandtest.AWriteSecret, "-LIMIT connections")
+	exectest.Expect(t, b, app, "AUTH "+exemptSecret, "+OK")
+	exectest.Expect(t, b, second, "AUTH "+commandtest.AWriteSecret, "+OK")
 }
 
 func TestExemptReadsAreNotCounted(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		b := newKeysBench(t)
-		addExemptToken(t, b.bench, atollpb.Role_ROLE_READ_ONLY)
-		b.do("MSET", "a", "1", "b", "2")
+		b := exectest.NewKeysBench(t)
+		addExemptToken(t, b.Bench, atollpb.Role_ROLE_READ_ONLY)
+		b.Do("MSET", "a", "1", "b", "2")
 		answer := make(chan *atollpb.AccessResponse)
 		go func() {
-			answer <- b.serve(atollpb.AccessOp_ACCESS_OP_HOT_KEYS, &atollpb.AccessRequest{DurationMs: 100})
+			answer <- b.Serve(atollpb.AccessOp_ACCESS_OP_HOT_KEYS, &atollpb.AccessRequest{DurationMs: 100})
 		}()
 		bubbletest.Wait()
 		// In one iteration of an event loop, whichever session comes first.
-		tool, app := b.bench.Session(t, exemptSecret), b.bench.Session(t, commandtest.AWriteSecret)
+		tool, app := b.Bench.Session(t, exemptSecret), b.Bench.Session(t, commandtest.AWriteSecret)
 		reads := pipelineOf("GET a", "GET missing")
-		executeShared(t, b.bench.Executor.NewBatcher(), []*command.Session{tool, app}, [][]redcon.Command{reads, pipelineOf("GET b")})
-		executeShared(t, b.bench.Executor.NewBatcher(), []*command.Session{app, tool}, [][]redcon.Command{pipelineOf("GET b"), reads})
-		expect(t, b.bench, tool, "EVAL_RO return(redis.call('GET','a')) 0", "$1", "SCAN 0 TYPE string", "*2", "DUMP a", "$")
-		b.serve(atollpb.AccessOp_ACCESS_OP_GET_KEY, &atollpb.AccessRequest{Subject: []byte("a")})
+		executeShared(t, b.Bench.Executor.NewBatcher(), []*command.Session{tool, app}, [][]redcon.Command{reads, pipelineOf("GET b")})
+		executeShared(t, b.Bench.Executor.NewBatcher(), []*command.Session{app, tool}, [][]redcon.Command{pipelineOf("GET b"), reads})
+		exectest.Expect(t, b.Bench, tool, "EVAL_RO return(redis.call('GET','a')) 0", "$1", "SCAN 0 TYPE string", "*2", "DUMP a", "$")
+		b.Serve(atollpb.AccessOp_ACCESS_OP_GET_KEY, &atollpb.AccessRequest{Subject: []byte("a")})
 
 		var hot adminapi.HotKeys
 		if err := json.Unmarshal((<-answer).Result, &hot); err != nil || describeHotKeys(hot) != "0:b=2/0" {
 			t.Errorf("the hot keys are %s: %v", describeHotKeys(hot), err)
 		}
-		if info := b.do("INFO", "stats"); !strings.Contains(info, "keyspace_hits:2\r") || !strings.Contains(info, "keyspace_misses:0\r") {
+		if info := b.Do("INFO", "stats"); !strings.Contains(info, "keyspace_hits:2\r") || !strings.Contains(info, "keyspace_misses:0\r") {
 			t.Errorf("got %s", info)
 		}
 	})
 }
 
 func TestKeyBrowserIsExemptForAdmins(t *testing.T) {
-	b := newKeysBench(t)
-	b.do("SET", "k", "v")
-	bound(t, b.bench, &atollpb.Limits{CommandsPerSecond: hard(1)})
+	b := exectest.NewKeysBench(t)
+	b.Do("SET", "k", "v")
+	exectest.SetLimits(t, b.Bench, &atollpb.Limits{CommandsPerSecond: exectest.HardLimit(1)})
 	list := func(r *atollpb.AccessRequest) string {
-		return b.serve(atollpb.AccessOp_ACCESS_OP_LIST_KEYS, r).ProblemCode
+		return b.Serve(atollpb.AccessOp_ACCESS_OP_LIST_KEYS, r).ProblemCode
 	}
 	if codes := list(&atollpb.AccessRequest{}) + list(&atollpb.AccessRequest{}) + list(&atollpb.AccessRequest{SignedIn: true}); codes != "" {
 		t.Errorf("an admin gets %s", codes)
 	}
-	b.do("GET", "k")
+	b.Do("GET", "k")
 	if code := list(&atollpb.AccessRequest{SignedIn: true, Tenant: true}); code != adminapi.CodeTooMuch {
 		t.Errorf("a signed-in tenant gets %q", code)
 	}
-	b.token = b.bench.Session(t, commandtest.AWriteSecret).Grant().TokenID
+	b.Token = b.Bench.Session(t, commandtest.AWriteSecret).Grant().TokenID
 	if code := list(&atollpb.AccessRequest{}); code != adminapi.CodeTooMuch {
 		t.Errorf("a tenant's token gets %q", code)
 	}
@@ -119,8 +120,8 @@ func TestP9ExemptReadsTakeAFairShare(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		n := newSharedNode(t, 2)
 		addExemptToken(t, n.Bench, atollpb.Role_ROLE_READ_ONLY)
-		bound(t, n.Bench, &atollpb.Limits{ExecutionMsPerSecond: hard(100)})
-		lines := words("HEAVY k 50")
+		exectest.SetLimits(t, n.Bench, &atollpb.Limits{ExecutionMsPerSecond: exectest.HardLimit(100)})
+		lines := exectest.Words("HEAVY k 50")
 		rounds := measureRounds(n.repeat(t, exemptSecret, 16, lines), n.repeat(t, commandtest.BWriteSecret, 1, lines), n.repeat(t, commandtest.AWriteSecret, 1, lines))
 		if ratio := rounds[0] / rounds[1]; ratio < 0.8 || ratio > 1.2 {
 			t.Errorf("the tool and the other tenant complete %v requests", rounds[:2])

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
@@ -35,13 +36,13 @@ func TestScansAmongExpiredKeys(t *testing.T) {
 		b, s := n.Bench, n.s
 		setMany(t, b, s, "k", 0, expired, "v", "PX", "100")
 		n.advance(100 * time.Millisecond)
-		expect(t, b, s, "RANDOMKEY", "$-1", "SET volatile v EX 100", "+OK", "RANDOMKEY", "$8\r\nvolatile",
+		exectest.Expect(t, b, s, "RANDOMKEY", "$-1", "SET volatile v EX 100", "+OK", "RANDOMKEY", "$8\r\nvolatile",
 			"MULTI", "+OK", "DEL volatile", "+QUEUED", "RANDOMKEY", "+QUEUED", "EXEC", "*2\r\n:1\r\n$-1", "SET persistent v", "+OK")
 		for range 20 {
-			expect(t, b, s, "RANDOMKEY", "$10\r\npersistent")
+			exectest.Expect(t, b, s, "RANDOMKEY", "$10\r\npersistent")
 		}
 		// The search gives up if the only other key is hidden among the expired ones, and then returns those.
-		expect(t, b, s, "RENAME persistent k4999x", "+OK")
+		exectest.Expect(t, b, s, "RENAME persistent k4999x", "+OK")
 		sawExpired := false
 		for range 100 {
 			got := b.Do(t, s, "RANDOMKEY")
@@ -56,11 +57,11 @@ func TestScansAmongExpiredKeys(t *testing.T) {
 		calls := 0
 		for cursor := "0"; cursor != "0" || calls == 0; calls++ {
 			reply := strings.SplitN(b.Do(t, s, "SCAN", cursor), "\r\n", 4)
-			cursor, found = reply[2], append(found, bulks(reply[3])...)
+			cursor, found = reply[2], append(found, exectest.Bulks(reply[3])...)
 		}
 		if calls < expired/1000 || strings.Join(found, " ") != "k4999x" {
 			t.Errorf("%d calls of SCAN find %q", calls, found)
 		}
-		expect(t, b, s, "DBSIZE", ":"+strconv.Itoa(expired+1))
+		exectest.Expect(t, b, s, "DBSIZE", ":"+strconv.Itoa(expired+1))
 	})
 }

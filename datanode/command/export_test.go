@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/notify/blocking"
@@ -88,9 +87,6 @@ func (s *Session) SetMeterLimit(limit uint64) { s.ns.state.execution.SetLimit(li
 
 // SetPinnedShard makes the session's requests run on one shard, as an operator's do, without the restrictions of NAMESPACE PIN.
 func (s *Session) SetPinnedShard(id placement.ShardID) { s.place.pinned, s.kind = id, sessionInternal }
-
-// SetRequestBudget replaces Limits.LoopBudget with a function that is called for each request.
-func (e *Executor) SetRequestBudget(budget func() time.Duration) { e.requestBudget = budget }
 
 // SetProcessors replaces the number of processors. No namespace may have been used yet.
 func (e *Executor) SetProcessors(n int) { e.stats.processors = n }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 )
 
 func callOf(words ...string) (args [][]byte) {
@@ -52,7 +53,7 @@ func TestForwardedMemoryIsCharged(t *testing.T) {
 	if got := call(callOf("EXEC")); !strings.HasPrefix(got, "-EXECABORT Transaction discarded because of: LIMIT memory") {
 		t.Errorf("a large transaction: %.100q", got)
 	}
-	expect(t, b, s, "EXISTS k", ":1")
+	exectest.Expect(t, b, s, "EXISTS k", ":1")
 	if got := call(callOf("MULTI"), callOf("GET", "k"), callOf("EXEC")); len(got) < len(value) {
 		t.Errorf("the next transaction: %.100q", got)
 	}
@@ -63,7 +64,7 @@ func TestForwardedMemoryIsCharged(t *testing.T) {
 
 // TestForwardedReadsNeverAnswerMaybe: if the connection to the primary breaks, only commands that may have written get MAYBE.
 func TestForwardedReadsNeverAnswerMaybe(t *testing.T) {
-	_, replica := newReplicaAndPrimary(t)
+	_, replica := exectest.NewReplicaAndPrimary(t)
 	broken := errors.New("reset")
 	replica.Node.OnForward = func(command.ForwardOrigin, [][][]byte, func(command.ForwardReply)) error { return broken }
 	var visit *breaking
@@ -78,7 +79,7 @@ func TestForwardedReadsNeverAnswerMaybe(t *testing.T) {
 		"GEORADIUS g 0 0 1 m": false, "GEORADIUS g 0 0 1 m STOREDIST d": true, "GET k": false, "EVAL_RO return(1) 0": false, "EVAL return(1) 0": true,
 	} {
 		alone := replica.Do(t, s, strings.Fields(line)...)
-		expect(t, replica, s, "WATCH a", "+OK", "MULTI", "+OK", line, "+QUEUED")
+		exectest.Expect(t, replica, s, "WATCH a", "+OK", "MULTI", "+OK", line, "+QUEUED")
 		visit.err = broken
 		if exec := replica.Do(t, s, "EXEC"); strings.HasPrefix(alone, "-MAYBE") != writes || strings.HasPrefix(exec, "-MAYBE") != writes {
 			t.Errorf("%s answers %q alone, and %q in a transaction", line, alone, exec)
@@ -88,7 +89,7 @@ func TestForwardedReadsNeverAnswerMaybe(t *testing.T) {
 
 // TestForwardedFunctionMayHaveWritten: a replica may not know the primary's functions. After a nil reply to EXEC the client would call the function again.
 func TestForwardedFunctionMayHaveWritten(t *testing.T) {
-	_, replica := newReplicaAndPrimary(t)
+	_, replica := exectest.NewReplicaAndPrimary(t)
 	var visit *breaking
 	begin := replica.Node.OnVisit
 	replica.Node.OnVisit = func(from command.ForwardOrigin) command.PrimarySession {
@@ -97,8 +98,8 @@ func TestForwardedFunctionMayHaveWritten(t *testing.T) {
 	}
 	s := replica.Session(t, commandtest.AWriteSecret)
 	for line, want := range map[string]string{"FCALL f 0": "-MAYBE", "FCALL_RO f 0": "*-1"} {
-		expect(t, replica, s, "WATCH a", "+OK", "MULTI", "+OK", line, "+QUEUED")
+		exectest.Expect(t, replica, s, "WATCH a", "+OK", "MULTI", "+OK", line, "+QUEUED")
 		visit.err = errors.New("reset")
-		expect(t, replica, s, "EXEC", want)
+		exectest.Expect(t, replica, s, "EXEC", want)
 	}
 }

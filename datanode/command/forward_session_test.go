@@ -10,46 +10,38 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 // TestForwardedSessions runs WATCH, blocking commands and transactions from a client of a replica.
 func TestForwardedSessions(t *testing.T) {
-	primary, replica := newReplicaAndPrimary(t)
+	primary, replica := exectest.NewReplicaAndPrimary(t)
 	p, s := primary.Session(t, commandtest.AWriteSecret), replica.Session(t, commandtest.AWriteSecret)
-	expect(t, replica, s, "WATCH k", "+OK", "SELECT 1", "+OK", "MULTI", "+OK", "SET k v", "+QUEUED", "PING", "+QUEUED", "SELECT 2", "+QUEUED",
+	exectest.Expect(t, replica, s, "WATCH k", "+OK", "SELECT 1", "+OK", "MULTI", "+OK", "SET k v", "+QUEUED", "PING", "+QUEUED", "SELECT 2", "+QUEUED",
 		"CLIENT SETNAME me", "+QUEUED", "SET k w", "+QUEUED", "GET k", "+QUEUED", "EXEC", "*6\r\n+OK\r\n+PONG\r\n+OK\r\n+OK\r\n+OK\r\n$1\r\nw\r\n",
 		"CLIENT GETNAME", "$2\r\nme")
-	expect(t, primary, p, "SELECT 1", "+OK", "GET k", "$1\r\nv", "SELECT 2", "+OK", "GET k", "$1\r\nw")
-	expect(t, replica, s, "WATCH k", "+OK")
+	exectest.Expect(t, primary, p, "SELECT 1", "+OK", "GET k", "$1\r\nv", "SELECT 2", "+OK", "GET k", "$1\r\nw")
+	exectest.Expect(t, replica, s, "WATCH k", "+OK")
 	replica.Node.WaitedFor = nil
-	expect(t, replica, s, "GET k", "$-1") // the test doesn't replicate to the replica's store
+	exectest.Expect(t, replica, s, "GET k", "$-1") // the test doesn't replicate to the replica's store
 	if at := primary.Node.Data.Applied().Index; !slices.Equal(replica.Node.WaitedFor, []uint64{at}) {
 		t.Errorf("the read behind WATCH waited for entries %d, want %d", replica.Node.WaitedFor, at)
 	}
-	expect(t, primary, p, "SET k x", "+OK")
-	expect(t, replica, s, "MULTI", "+OK", "SET k y", "+QUEUED", "EXEC", "*-1")
-	expect(t, primary, p, "GET k", "$1\r\nx", "RPUSH l a", ":1")
-	expect(t, replica, s, "BLPOP l 0", "*2\r\n$1\r\nl\r\n$1\r\na", "BLPOP l 0.01", "*-1")
-	expect(t, replica, s, "MULTI", "+OK", "EVAL return{1,{ok='x'},{'a','b'}} 0", "+QUEUED", "RPUSH", "-ERR wrong", "EXEC", "-EXECABORT")
-	expect(t, replica, s, "MULTI", "+OK", "EVAL return{1,{ok='x'},{'a','b'}} 0", "+QUEUED", "EXEC", "*1\r\n*3\r\n:1\r\n+x\r\n*2\r\n$1\r\na")
-}
-
-// newReplicaAndPrimary is like pair, but the replica also opens forwarded sessions, so it accepts every command.
-func newReplicaAndPrimary(t *testing.T) (primary, replica *commandtest.Bench) {
-	primary, replica, _ = pair(t)
-	replica.Node.OnVisit = func(from command.ForwardOrigin) command.PrimarySession {
-		return &commandtest.LocalPrimarySession{From: from, Guest: primary.Executor.OpenForwardedSession()}
-	}
-	return primary, replica
+	exectest.Expect(t, primary, p, "SET k x", "+OK")
+	exectest.Expect(t, replica, s, "MULTI", "+OK", "SET k y", "+QUEUED", "EXEC", "*-1")
+	exectest.Expect(t, primary, p, "GET k", "$1\r\nx", "RPUSH l a", ":1")
+	exectest.Expect(t, replica, s, "BLPOP l 0", "*2\r\n$1\r\nl\r\n$1\r\na", "BLPOP l 0.01", "*-1")
+	exectest.Expect(t, replica, s, "MULTI", "+OK", "EVAL return{1,{ok='x'},{'a','b'}} 0", "+QUEUED", "RPUSH", "-ERR wrong", "EXEC", "-EXECABORT")
+	exectest.Expect(t, replica, s, "MULTI", "+OK", "EVAL return{1,{ok='x'},{'a','b'}} 0", "+QUEUED", "EXEC", "*1\r\n*3\r\n:1\r\n+x\r\n*2\r\n$1\r\na")
 }
 
 // TestBlockingInForwardedSession: CLIENT UNBLOCK on a replica ends a wait that runs on the primary, and a disconnected client takes no
 // element.
 func TestBlockingInForwardedSession(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		primary, replica := newReplicaAndPrimary(t)
+		primary, replica := exectest.NewReplicaAndPrimary(t)
 		p, other := primary.Session(t, commandtest.AWriteSecret), replica.Session(t, commandtest.AWriteSecret)
 		wait := func(s *command.Session, line string) (reply func() string) {
 			done := make(chan string, 1)
@@ -60,24 +52,24 @@ func TestBlockingInForwardedSession(t *testing.T) {
 		for _, tt := range []struct{ how, want string }{{"TIMEOUT", "*-1\r\n"}, {"ERROR", "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n"}} {
 			s := replica.Session(t, commandtest.AWriteSecret)
 			reply := wait(s, "BLPOP l 0")
-			expect(t, replica, other, fmt.Sprintf("CLIENT UNBLOCK %d %s", s.ID, tt.how), ":1")
+			exectest.Expect(t, replica, other, fmt.Sprintf("CLIENT UNBLOCK %d %s", s.ID, tt.how), ":1")
 			if got := reply(); got != tt.want {
 				t.Errorf("%s: got %q", tt.how, got)
 			}
-			expect(t, replica, other, fmt.Sprintf("CLIENT UNBLOCK %d", s.ID), ":0")
+			exectest.Expect(t, replica, other, fmt.Sprintf("CLIENT UNBLOCK %d", s.ID), ":0")
 		}
 		leaves, stays := replica.Session(t, commandtest.AWriteSecret), replica.Session(t, commandtest.AWriteSecret)
 		gone, popped := wait(leaves, "BLPOP l 0"), wait(stays, "BLPOP l 0")
-		expect(t, replica, other, fmt.Sprint("CLIENT KILL ID ", leaves.ID), ":1")
+		exectest.Expect(t, replica, other, fmt.Sprint("CLIENT KILL ID ", leaves.ID), ":1")
 		if got := gone(); got != "" {
 			t.Errorf("who has left got %q", got)
 		}
-		expect(t, primary, p, "RPUSH l a", ":1")
+		exectest.Expect(t, primary, p, "RPUSH l a", ":1")
 		if got := popped(); got != "*2\r\n$1\r\nl\r\n$1\r\na\r\n" {
 			t.Errorf("who has stayed got %q", got)
 		}
 		primary.Node.SetReplicaAcks(1, 1)
-		expect(t, replica, other, "SET k v", "+OK", "WAIT 1 0", ":1", "WAIT 2 10", ":1")
+		exectest.Expect(t, replica, other, "SET k v", "+OK", "WAIT 1 0", ":1", "WAIT 2 10", ":1")
 	})
 }
 
@@ -97,7 +89,7 @@ func (b *breaking) Call(ctx context.Context, calls [][][]byte, o command.Primary
 // TestBrokenForwardedSessions: when a forwarded session breaks, its watched keys are lost, and a transaction that may have been executed
 // gets MAYBE.
 func TestBrokenForwardedSessions(t *testing.T) {
-	primary, replica := newReplicaAndPrimary(t)
+	primary, replica := exectest.NewReplicaAndPrimary(t)
 	var visit *breaking
 	begin := replica.Node.OnVisit
 	replica.Node.OnVisit = func(from command.ForwardOrigin) command.PrimarySession {
@@ -106,21 +98,21 @@ func TestBrokenForwardedSessions(t *testing.T) {
 	}
 	p, s := primary.Session(t, commandtest.AWriteSecret), replica.Session(t, commandtest.AWriteSecret)
 	broken := errors.New("reset")
-	expect(t, replica, s, "WATCH a", "+OK")
+	exectest.Expect(t, replica, s, "WATCH a", "+OK")
 	visit.err = broken
-	expect(t, replica, s, "WATCH b", "-READONLY ", "WATCH c", "+OK", "MULTI", "+OK", "SET k v", "+QUEUED", "EXEC", "*-1", "MULTI", "+OK", "SET k w", "+QUEUED", "EXEC", "*1\r\n+OK")
+	exectest.Expect(t, replica, s, "WATCH b", "-READONLY ", "WATCH c", "+OK", "MULTI", "+OK", "SET k v", "+QUEUED", "EXEC", "*-1", "MULTI", "+OK", "SET k w", "+QUEUED", "EXEC", "*1\r\n+OK")
 	for err, want := range map[error]string{broken: "-MAYBE ", command.ErrNotForwarded: "*-1"} {
-		expect(t, replica, s, "WATCH a", "+OK", "MULTI", "+OK", "SET k x", "+QUEUED")
+		exectest.Expect(t, replica, s, "WATCH a", "+OK", "MULTI", "+OK", "SET k x", "+QUEUED")
 		visit.err = err
-		expect(t, replica, s, "EXEC", want, "EXEC", "-ERR EXEC without MULTI")
+		exectest.Expect(t, replica, s, "EXEC", want, "EXEC", "-ERR EXEC without MULTI")
 	}
-	expect(t, primary, p, "GET k", "$1\r\nw")
-	expect(t, replica, s, "WATCH a", "+OK", "MULTI", "+OK", "EVAL redis.call('incr','n') 0", "+QUEUED")
+	exectest.Expect(t, primary, p, "GET k", "$1\r\nw")
+	exectest.Expect(t, replica, s, "WATCH a", "+OK", "MULTI", "+OK", "EVAL redis.call('incr','n') 0", "+QUEUED")
 	visit.err = broken
-	expect(t, replica, s, "EXEC", "-MAYBE ")
+	exectest.Expect(t, replica, s, "EXEC", "-MAYBE ")
 	for _, line := range []string{"BRPOP jobs 0", "XREAD BLOCK 0 STREAMS jobs $"} {
 		worker := replica.Session(t, commandtest.AWriteSecret)
-		expect(t, replica, worker, "WATCH a", "+OK")
+		exectest.Expect(t, replica, worker, "WATCH a", "+OK")
 		visit.err = broken
 		reply := replica.Pipeline(t, worker, strings.Fields(line))
 		if _, dropped := worker.Closing(); reply != "" || !dropped {
@@ -128,13 +120,13 @@ func TestBrokenForwardedSessions(t *testing.T) {
 		}
 	}
 	replica.Node.OnVisit = nil // an older primary, without forwarded sessions
-	expect(t, replica, s, "WATCH a", "-READONLY You can't", "BLPOP l 0", "-READONLY You can't", "WAIT 0 0", "-ERR WAIT cannot", "MULTI", "+OK", "SET k x", "+QUEUED",
+	exectest.Expect(t, replica, s, "WATCH a", "-READONLY You can't", "BLPOP l 0", "-READONLY You can't", "WAIT 0 0", "-ERR WAIT cannot", "MULTI", "+OK", "SET k x", "+QUEUED",
 		"EXEC", "-EXECABORT Transaction discarded because of: READONLY")
 }
 
 // TestForwardedSessionsCheckTheToken: the primary authorizes a forwarded session against its own view.
 func TestForwardedSessionsCheckTheToken(t *testing.T) {
-	primary, _ := newReplicaAndPrimary(t)
+	primary, _ := exectest.NewReplicaAndPrimary(t)
 	for _, tt := range []struct {
 		token     string
 		namespace uint64

@@ -11,29 +11,15 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// pair returns a primary and a replica that forwards writes to it. They have the same view but separate stores, and nothing is replicated.
-func pair(t *testing.T) (primary, replica *commandtest.Bench, forwarder *command.Forwarder) {
-	t.Helper()
-	primary, replica = commandtest.New(t), commandtest.New(t)
-	replica.Node.SetReplica(true)
-	forwarder = command.NewForwarder(primary.Executor)
-	replica.Node.OnForward = func(s command.ForwardOrigin, calls [][][]byte, reply func(command.ForwardReply)) error {
-		for _, args := range calls {
-			reply(forwarder.Execute(s, args))
-		}
-		return nil
-	}
-	return primary, replica, forwarder
-}
-
 func TestWritesOnAReplicaAreForwarded(t *testing.T) {
-	primary, replica, _ := pair(t)
+	primary, replica, _ := exectest.NewForwardingPair(t)
 	s := replica.Session(t, commandtest.AWriteSecret)
 	got := replica.Pipeline(t, s, []string{"SELECT", "2"}, []string{"HELLO", "3"}, []string{"SET", "k", "v"}, []string{"INCR", "k"},
 		[]string{"PING"}, []string{"SET", "k", "w", "GET"}, []string{"SET", "absent", "w", "XX"}, []string{"GET", "k"})
@@ -56,7 +42,7 @@ func TestWritesOnAReplicaAreForwarded(t *testing.T) {
 }
 
 func TestForwardErrors(t *testing.T) {
-	_, replica, _ := pair(t)
+	_, replica, _ := exectest.NewForwardingPair(t)
 	s := replica.Session(t, commandtest.AWriteSecret)
 	write := func() string { return replica.Pipeline(t, s, []string{"SET", "a", "1"}, []string{"SET", "b", "1"}) }
 	ok := command.ForwardReply{RESP: []byte("+OK\r\n"), Index: 7}
@@ -96,7 +82,7 @@ func TestForwardErrors(t *testing.T) {
 
 // TestSkipOnAReplica: CLIENT REPLY SKIP still applies to a read that is retried after waiting for the session's write.
 func TestSkipOnAReplica(t *testing.T) {
-	_, replica, _ := pair(t)
+	_, replica, _ := exectest.NewForwardingPair(t)
 	s := replica.Session(t, commandtest.AWriteSecret)
 	got := replica.Pipeline(t, s, []string{"SET", "a", "1"}, []string{"CLIENT", "REPLY", "SKIP"}, []string{"GET", "a"}, []string{"PING"})
 	if want := "+OK\r\n+PONG\r\n"; got != want || len(replica.Node.WaitedFor) == 0 {
@@ -107,7 +93,7 @@ func TestSkipOnAReplica(t *testing.T) {
 // TestRefusedWritesAreFollowedByTheirReason: after a forwarded write that changed nothing, the client's next read waits for the entry that
 // made it a no-op. The replica may not have that entry yet.
 func TestRefusedWritesAreFollowedByTheirReason(t *testing.T) {
-	primary, replica, _ := pair(t)
+	primary, replica, _ := exectest.NewForwardingPair(t)
 	primary.Do(t, primary.Session(t, commandtest.AWriteSecret), "SET", "lock", "another")
 	at := primary.Node.Data.Applied().Index
 	s := replica.Session(t, commandtest.AWriteSecret)
@@ -123,7 +109,7 @@ func TestRefusedWritesAreFollowedByTheirReason(t *testing.T) {
 
 // TestCountsOfAReplicaWait: commands that report on the data without a transaction also see the session's own writes.
 func TestCountsOfAReplicaWait(t *testing.T) {
-	primary, replica, _ := pair(t)
+	primary, replica, _ := exectest.NewForwardingPair(t)
 	s := replica.Session(t, commandtest.AWriteSecret)
 	for _, counts := range [][]string{{"FUNCTION", "STATS"}, {"FUNCTION", "LIST"}, {"FUNCTION", "DUMP"}, {"MEMORY", "STATS"}} {
 		load(t, replica, s, library("l", "f", reads, ""))
@@ -138,7 +124,7 @@ func TestCountsOfAReplicaWait(t *testing.T) {
 
 // TestForwarderTrustsNobody sends the primary requests that a replica must not be allowed to make.
 func TestForwarderTrustsNobody(t *testing.T) {
-	primary, _, f := pair(t)
+	primary, _, f := exectest.NewForwardingPair(t)
 	good := command.ForwardOrigin{NamespaceID: commandtest.AID, TokenID: "t-a-rw", Proto: 2, MinRevision: 100}
 	with := func(change func(*command.ForwardOrigin)) command.ForwardOrigin {
 		s := good
@@ -315,7 +301,7 @@ func TestReadsWaitInOneHistory(t *testing.T) {
 				Groups: []*atollpb.Group{{Id: 1, Primary: "node-2", Epoch: 101, HistoryId: "forced"}}})
 		}, 0},
 	} {
-		_, replica, _ := pair(t)
+		_, replica, _ := exectest.NewForwardingPair(t)
 		replica.Node.OnForward = func(_ command.ForwardOrigin, _ [][][]byte, reply func(command.ForwardReply)) error {
 			reply(command.ForwardReply{RESP: []byte("+OK\r\n"), Index: 1 << 40})
 			return nil
@@ -335,7 +321,7 @@ func TestReadsWaitInOneHistory(t *testing.T) {
 // Closing a session ends its waits for other nodes at once, because the session holds its buffers until they end.
 func TestClosedSessionsWaitForNoOtherNode(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		_, replica, _ := pair(t)
+		_, replica, _ := exectest.NewForwardingPair(t)
 		for what, words := range map[string][]string{"a forwarded write": {"SET", "k", "w"}, "a read behind one": {"GET", "k"}} {
 			for _, early := range []bool{false, true} {
 				s := replica.Session(t, commandtest.AWriteSecret)

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -17,81 +18,6 @@ import (
 
 // marker appears in all of namespace B's data that namespace A must never see.
 const marker = "BSECRET"
-
-// leaf is a command or subcommand that can be called. words is its name, without arguments.
-type leaf struct {
-	words []string
-	spec  family.Spec
-}
-
-func (l leaf) String() string { return strings.Join(l.words, " ") }
-
-// leaves returns every command and subcommand of the table.
-func leaves() (list []leaf) {
-	for _, s := range command.All() {
-		if s.Run != nil {
-			list = append(list, leaf{[]string{s.Name}, s})
-		}
-		for _, sub := range s.Subs {
-			list = append(list, leaf{[]string{s.Name, sub.Name}, sub})
-		}
-	}
-	return list
-}
-
-// filler has arguments that make many random command lines valid, and many more almost valid.
-var filler = strings.Fields("k:string k:hash k:zset k:list k:number absent hidden 0 1 2 -1 3 100 1.5 (1 [a + - * k* b " +
-	"field GET MATCH COUNT WITHSCORES NX XX EX PX KEEPTTL BYSCORE BYLEX REV LIMIT REPLACE DB ASYNC AGGREGATE SUM " +
-	"LEFT RIGHT BEFORE RANK MAXLEN on off yes id type normal addr all __namespace t-b-rw fields withvalues incr gt")
-
-// lines returns random command lines for l, with its minimum number of arguments and up to three more.
-func (l leaf) lines(t *testing.T, rng *rand.Rand) (list [][]string) {
-	arity := l.spec.Arity
-	least := max(arity, -arity) - len(l.words)
-	for extra := range 4 {
-		if arity > 0 && extra > 0 {
-			break
-		}
-		n := least + extra
-		for range sizetest.Pick(t, 1, 12) {
-			line := slices.Clone(l.words)
-			for i := range n {
-				w := filler[rng.IntN(len(filler))]
-				if i == 0 && rng.IntN(3) > 0 {
-					w = filler[rng.IntN(7)] // most begin with a key
-				}
-				line = append(line, w)
-			}
-			if at := l.time(len(line)); at > 0 && at < len(line) {
-				line[at] = "0.001"
-				if !strings.HasPrefix(l.String(), "b") && l.String() != "debug sleep" {
-					line[at] = "1"
-				}
-			}
-			list = append(list, line)
-		}
-	}
-	return list
-}
-
-// time returns the index of the timeout or duration argument in a command line of n words, or 0 if the command has none.
-func (l leaf) time(n int) int {
-	switch l.String() {
-	case "blpop", "brpop", "bzpopmin", "bzpopmax":
-		return n - 1
-	case "blmpop", "bzmpop":
-		return 1
-	case "blmove":
-		return 5
-	case "brpoplpush":
-		return 3
-	case "wait", "client pause", "debug sleep":
-		return 2
-	case "waitaof":
-		return 3
-	}
-	return 0
-}
 
 var contents = [][]string{
 	{"SET", "k:string", "%s"}, {"SET", "k:number", "10"}, {"HSET", "k:hash", "field", "%s", "1", "2"}, {"ZADD", "k:zset", "1", "%s", "2", "a"}, {"RPUSH", "k:list", "%s", "a", "b", "a"},
@@ -117,7 +43,7 @@ func fill(t *testing.T, b *commandtest.Bench, s *command.Session, mark string) {
 func fillWithIndexes(t *testing.T, b *commandtest.Bench, s *command.Session, mark string) {
 	t.Helper()
 	fill(t, b, s, mark)
-	expect(t, b, s, "FT.CREATE k:hash SCHEMA field TAG", "+OK", "FT.ALIASADD k:list k:hash", "+OK", "FT.CREATE "+mark+" SCHEMA 1 TEXT", "+OK")
+	exectest.Expect(t, b, s, "FT.CREATE k:hash SCHEMA field TAG", "+OK", "FT.ALIASADD k:list k:hash", "+OK", "FT.CREATE "+mark+" SCHEMA 1 TEXT", "+OK")
 }
 
 // dump returns the whole content of the session's namespace, including expiry times.
@@ -132,7 +58,7 @@ func dump(t *testing.T, b *commandtest.Bench, s *command.Session) string {
 			continue
 		}
 		out.WriteString(at + size)
-		for _, key := range bulks(b.Do(t, s, "KEYS", "*")) {
+		for _, key := range exectest.Bulks(b.Do(t, s, "KEYS", "*")) {
 			kind := b.Do(t, s, "TYPE", key)
 			out.WriteString(key + " " + kind)
 			switch strings.Trim(kind, "+\r\n") {
@@ -149,20 +75,10 @@ func dump(t *testing.T, b *commandtest.Bench, s *command.Session) string {
 		}
 	}
 	b.Do(t, s, "SELECT", "0")
-	for _, name := range bulks(b.Do(t, s, "FT._LIST")) {
+	for _, name := range exectest.Bulks(b.Do(t, s, "FT._LIST")) {
 		out.WriteString(name + b.Do(t, s, "FT.ALIASLIST", name))
 	}
 	return out.String()
-}
-
-// bulks returns the elements of an array of bulk strings without line breaks, sorted.
-func bulks(resp string) (list []string) {
-	parts := strings.Split(strings.TrimSuffix(resp, "\r\n"), "\r\n")
-	for i := 2; i < len(parts); i += 2 {
-		list = append(list, parts[i])
-	}
-	slices.Sort(list)
-	return list
 }
 
 // TestP1EveryCommandWaitsForViewAndData calls every command on a node without a view or data.
@@ -171,8 +87,8 @@ func TestP1EveryCommandWaitsForViewAndData(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	s := b.Session(t, commandtest.AWriteSecret)
 	b.Node.SetLoading(true)
-	for _, l := range append(leaves(), leaf{[]string{"nosuchcommand"}, family.Spec{Arity: -1}}) {
-		for _, line := range l.lines(t, rng) {
+	for _, l := range append(exectest.Leaves(), exectest.Leaf{Words: []string{"nosuchcommand"}, Spec: family.Spec{Arity: -1}}) {
+		for _, line := range l.Lines(t, rng) {
 			if len(line) == 1 && strings.EqualFold(line[0], "multi") { // see TestTransactionBegunWhileLoading
 				continue
 			}
@@ -191,13 +107,13 @@ func TestP1EveryCommandWaitsForViewAndData(t *testing.T) {
 }
 
 func TestP6EveryCommandHasAScope(t *testing.T) {
-	for _, l := range leaves() {
-		if l.spec.Scope == family.ScopeDeny {
+	for _, l := range exectest.Leaves() {
+		if l.Spec.Scope == family.ScopeDeny {
 			t.Errorf("%v has no scope", l)
 		}
-		data := l.spec.Flags & (family.FlagWrite | family.FlagReadOnly)
-		if data != 0 && l.spec.Scope != family.ScopeTenant {
-			t.Errorf("%v works on data and its scope is %d", l, l.spec.Scope)
+		data := l.Spec.Flags & (family.FlagWrite | family.FlagReadOnly)
+		if data != 0 && l.Spec.Scope != family.ScopeTenant {
+			t.Errorf("%v works on data and its scope is %d", l, l.Spec.Scope)
 		}
 		if data == family.FlagWrite|family.FlagReadOnly {
 			t.Errorf("%v writes and is read-only", l)
@@ -217,7 +133,7 @@ func TestP6Isolation(t *testing.T) {
 	b := commandtest.New(t)
 	wide := commandtest.Token("t-wide", commandtest.AID, "wide-secret", atollpb.Role_ROLE_READ_ONLY)
 	wide.Rules = "+@all ~* &*"
-	setRules(t, b, "-@dangerous ~k:*", wide, commandtest.Token("t-owner", commandtest.AID, "owner-secret", atollpb.Role_ROLE_OWNER))
+	exectest.SetRules(t, b, "-@dangerous ~k:*", wide, commandtest.Token("t-owner", commandtest.AID, "owner-secret", atollpb.Role_ROLE_OWNER))
 	everythingIsSlow(t, b) // so that the slow log has the neighbour's commands
 	neighbour := b.Session(t, commandtest.BWriteSecret)
 	fillWithIndexes(t, b, neighbour, marker)
@@ -237,14 +153,14 @@ func TestP6Isolation(t *testing.T) {
 	owner := b.Session(t, commandtest.AWriteSecret)
 	for _, role := range []struct{ name, variant, secret string }{
 		{"none", "", ""}, {"read-only", "", commandtest.AReadSecret}, {"read-write", "", commandtest.AWriteSecret}, {"admin", "", commandtest.AdminSecret},
-		{"read-only", " with rules that allow everything", "wide-secret"}, {"read-write", " with rules", appSecret}, {"read-write", " as an owner", "owner-secret"},
+		{"read-only", " with rules that allow everything", "wide-secret"}, {"read-write", " with rules", exectest.AppSecret}, {"read-write", " as an owner", "owner-secret"},
 	} {
 		t.Run(role.name+role.variant, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(6, 6))
-			for _, l := range sizetest.Sample(t, 50, leaves()) {
+			for _, l := range sizetest.Sample(t, 50, exectest.Leaves()) {
 				fillWithIndexes(t, b, owner, "asecret")
 				own := dump(t, b, owner)
-				for _, line := range l.lines(t, rng) {
+				for _, line := range l.Lines(t, rng) {
 					s := b.Session(t, role.secret)
 					got := b.Do(t, s, line...)
 					b.Registry.Remove(s)
@@ -256,7 +172,7 @@ func TestP6Isolation(t *testing.T) {
 				if got := dump(t, b, neighbour); got != want {
 					t.Fatalf("%v changed the neighbour to %q", l, got)
 				}
-				if got := pushed(listener); got != "" {
+				if got := exectest.Pushed(listener); got != "" {
 					t.Fatalf("%v sent the neighbour %q", l, got)
 				}
 			}
@@ -271,7 +187,7 @@ var sentinelHandshake = map[string]string{
 }
 
 // checkReply checks one reply against what the role may see and do.
-func checkReply(t *testing.T, role string, l leaf, line []string, got string) {
+func checkReply(t *testing.T, role string, l exectest.Leaf, line []string, got string) {
 	t.Helper()
 	if got == "" && l.String() != "client reply" {
 		t.Errorf("%q got no reply", line)
@@ -281,11 +197,11 @@ func checkReply(t *testing.T, role string, l leaf, line []string, got string) {
 	}
 	refused := strings.HasPrefix(got, "-")
 	switch {
-	case role == "none" && l.spec.Scope != family.ScopeConnection && !refused && got != sentinelHandshake[l.String()]:
+	case role == "none" && l.Spec.Scope != family.ScopeConnection && !refused && got != sentinelHandshake[l.String()]:
 		t.Errorf("%q without a token answered %q", line, got)
-	case role != "admin" && l.spec.Scope == family.ScopeAdmin && !refused:
+	case role != "admin" && l.Spec.Scope == family.ScopeAdmin && !refused:
 		t.Errorf("%q as %s answered %q", line, role, got)
-	case role == "read-only" && l.spec.Flags&(family.FlagWrite|family.FlagShared) != 0 && !strings.HasPrefix(got, "-NOPERM"):
+	case role == "read-only" && l.Spec.Flags&(family.FlagWrite|family.FlagShared) != 0 && !strings.HasPrefix(got, "-NOPERM"):
 		t.Errorf("%q as %s answered %q", line, role, got)
 	case strings.Contains(got, "internal error"):
 		t.Errorf("%q as %s answered %q", line, role, got)
@@ -299,14 +215,14 @@ func TestP8AnErrorChangesNothing(t *testing.T) {
 	s := b.Session(t, commandtest.AWriteSecret)
 	rng := rand.New(rand.NewPCG(8, 8))
 	errors := 0
-	for _, l := range leaves() {
-		if l.spec.Flags&family.FlagWrite == 0 {
+	for _, l := range exectest.Leaves() {
+		if l.Spec.Flags&family.FlagWrite == 0 {
 			continue
 		}
 		fillWithIndexes(t, b, s, "v")
 		before := dump(t, b, s)
 		for range sizetest.Pick(t, 2, 4) {
-			for _, line := range l.lines(t, rng) {
+			for _, line := range l.Lines(t, rng) {
 				got := b.Do(t, s, line...)
 				after := dump(t, b, s)
 				if strings.HasPrefix(got, "-") {

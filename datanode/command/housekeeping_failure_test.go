@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
@@ -49,7 +50,7 @@ func withFailingKeys(t *testing.T, test func(*testing.T, *commandtest.Bench, *co
 				o.Indexer = x
 				b := commandtest.NewOver(t, storetest.OpenWith(t, o))
 				s := b.Session(t, commandtest.AWriteSecret)
-				mustRun(t, b, s, createDocIndex)
+				exectest.MustRun(t, b, s, exectest.CreateDocIndex)
 				test(t, b, s, x)
 			})
 		})
@@ -67,23 +68,23 @@ func TestExpirySkipsFailingKeys(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	withFailingKeys(t, func(t *testing.T, b *commandtest.Bench, s *command.Session, x *failingIndexer) {
 		long := strings.Repeat("k", 2000)
-		mustRun(t, b, s, numbered(300, "SET #bad v PX #", "SET #good v PX #")...)
-		mustRun(t, b, s, "SET "+long+"bad v PX 400", "SET "+long+"good v PX 400")
+		exectest.MustRun(t, b, s, exectest.Numbered(300, "SET #bad v PX #", "SET #good v PX #")...)
+		exectest.MustRun(t, b, s, "SET "+long+"bad v PX 400", "SET "+long+"good v PX 400")
 		time.Sleep(2 * time.Second)
-		expect(t, b, s, "DBSIZE", ":301\r")
+		exectest.Expect(t, b, s, "DBSIZE", ":301\r")
 
 		before := x.failures.Load()
-		mustRun(t, b, s, numbered(1000, "SET later# v PX 1")...)
+		exectest.MustRun(t, b, s, exectest.Numbered(1000, "SET later# v PX 1")...)
 		if more := x.failures.Load() - before; more > 0 {
 			t.Errorf("later writes have tried the failing keys %d times", more)
 		}
 		time.Sleep(time.Minute)
-		expect(t, b, s, "DBSIZE", ":301\r")
+		exectest.Expect(t, b, s, "DBSIZE", ":301\r")
 		expectFailures(t, b, 1)
 
 		x.repaired.Store(true)
 		time.Sleep(time.Minute)
-		expect(t, b, s, "DBSIZE", ":0")
+		exectest.Expect(t, b, s, "DBSIZE", ":0")
 		expectFailures(t, b, 0)
 	})
 }
@@ -94,9 +95,9 @@ func TestEvictionSkipsFailingKeys(t *testing.T) {
 		for _, limit := range []int{10, 400} {
 			t.Run(fmt.Sprint(policy, limit), func(t *testing.T) {
 				withFailingKeys(t, func(t *testing.T, b *commandtest.Bench, s *command.Session, _ *failingIndexer) {
-					settle(t, b, asCache(t, policy, uint64(limit), 0))
-					mustRun(t, b, s, numbered(limit/2, "SET #bad v EX 100")...)
-					mustRun(t, b, s, numbered(1000, "SET #good v EX 200")...)
+					exectest.ChangeNamespace(t, b, exectest.AsCache(t, policy, uint64(limit), 0))
+					exectest.MustRun(t, b, s, exectest.Numbered(limit/2, "SET #bad v EX 100")...)
+					exectest.MustRun(t, b, s, exectest.Numbered(1000, "SET #good v EX 200")...)
 					expectFailures(t, b, 1)
 				})
 			})
@@ -106,12 +107,12 @@ func TestEvictionSkipsFailingKeys(t *testing.T) {
 
 func TestCacheOfOnlyFailingKeys(t *testing.T) {
 	withFailingKeys(t, func(t *testing.T, b *commandtest.Bench, s *command.Session, x *failingIndexer) {
-		settle(t, b, asCache(t, "allkeys-lru", 3, 0))
-		mustRun(t, b, s, numbered(3, "SET #bad v")...)
-		expect(t, b, s, "SET good v", "-OOM")
+		exectest.ChangeNamespace(t, b, exectest.AsCache(t, "allkeys-lru", 3, 0))
+		exectest.MustRun(t, b, s, exectest.Numbered(3, "SET #bad v")...)
+		exectest.Expect(t, b, s, "SET good v", "-OOM")
 		x.repaired.Store(true)
 		time.Sleep(time.Minute)
-		expect(t, b, s, "SET good v", "+OK")
+		exectest.Expect(t, b, s, "SET good v", "+OK")
 	})
 }
 
@@ -124,9 +125,9 @@ func TestSweepOfLongMembersIsSmall(t *testing.T) {
 		o.DiskUsed = func(_, _, bytes uint64) { logged.Add(bytes) }
 		b := commandtest.NewOver(t, storetest.OpenWith(t, o))
 		s := b.Session(t, commandtest.AWriteSecret)
-		mustRun(t, b, s, numbered(200, "SADD k #"+strings.Repeat("m", 30_000))...)
+		exectest.MustRun(t, b, s, exectest.Numbered(200, "SADD k #"+strings.Repeat("m", 30_000))...)
 		written := logged.Swap(0)
-		mustRun(t, b, s, "DEL k")
+		exectest.MustRun(t, b, s, "DEL k")
 		time.Sleep(time.Second)
 		if logged.Load() > written/2 {
 			t.Errorf("deleting %d bytes has logged %d", written, logged.Load())

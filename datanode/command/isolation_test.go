@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
@@ -20,7 +21,7 @@ import (
 func TestRepliesDontDependOnNeighbours(t *testing.T) {
 	// These fields are random, or depend on real time.
 	ids := regexp.MustCompile(`\b(id|age|idle)=-?\d+|^\$\d+|uptime_in_\w+:\d+|rdb_last_save_time:\d+|expired_\w+:\d+|FULLRESYNC \w+`)
-	commands := sizetest.Sample(t, 60, leaves())
+	commands := sizetest.Sample(t, 60, exectest.Leaves())
 	var replies [2][]string
 	for world := range replies {
 		var step atomic.Int64
@@ -30,7 +31,7 @@ func TestRepliesDontDependOnNeighbours(t *testing.T) {
 		everythingIsSlow(t, b)
 		neighbour, rng := b.Session(t, commandtest.BWriteSecret), rand.New(rand.NewPCG(3, 3))
 		for i, l := range commands {
-			if l.spec.Scope == family.ScopeAdmin || slices.Contains(unrepeatable, l.String()) {
+			if l.Spec.Scope == family.ScopeAdmin || slices.Contains(unrepeatable, l.String()) {
 				continue
 			}
 			if world == 1 {
@@ -41,7 +42,7 @@ func TestRepliesDontDependOnNeighbours(t *testing.T) {
 			s := b.Session(t, commandtest.AWriteSecret)
 			fill(t, b, s, "own")
 			step.Add(1)
-			lines := l.lines(t, rng)
+			lines := l.Lines(t, rng)
 			lines = slices.Concat([][]string{{"FLUSHALL"}, {"UNFLUSH"}, {"MEMORY", "USAGE", "k:hash"}}, lines[:min(len(lines), 6)], [][]string{{"SLOWLOG", "GET", "1"}})
 			if l.String() == "info" {
 				lines = append(lines, []string{"INFO", "everything"})
@@ -95,7 +96,7 @@ func TestFlushNumbers(t *testing.T) {
 	now := time.UnixMilli(1_800_000_000_000)
 	b := commandtest.NewClocked(t, func() time.Time { return now })
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "SET a 1", "+OK", "SELECT 1", "+OK", "SET b 1", "+OK", "MULTI", "+OK", "FLUSHDB", "+QUEUED", "SELECT 0", "+QUEUED", "FLUSHDB", "+QUEUED", "EXEC", "*3",
+	exectest.Expect(t, b, s, "SET a 1", "+OK", "SELECT 1", "+OK", "SET b 1", "+OK", "MULTI", "+OK", "FLUSHDB", "+QUEUED", "SELECT 0", "+QUEUED", "FLUSHDB", "+QUEUED", "EXEC", "*3",
 		"UNFLUSH 1800000000001", "*4\r\n:1800000000001\r\n", "GET a", "$1", "FLUSHDB", "+OK", "UNFLUSH 1800000000001", "-ERR no flush",
 		"UNFLUSH", "*4\r\n:1800000000002\r\n", "UNFLUSH", "*4\r\n:1800000000000\r\n")
 }

@@ -11,39 +11,18 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/keyevent"
 )
 
-// notify enables the given classes of keyspace events in namespace A.
-func notify(t testing.TB, b *commandtest.Bench, classes string) {
-	t.Helper()
-	settle(t, b, func(a *atollpb.Namespace) { a.NotifyEvents = classes })
-}
-
-// eventsOf returns the events, as "event key", that were sent to a session subscribed to __keyevent@*__:*.
-func eventsOf(s *command.Session) (events []string) {
-	for _, m := range strings.Split(pushed(s), "*4\r\n")[1:] {
-		lines := strings.Split(m, "\r\n")
-		events = append(events, strings.TrimPrefix(lines[5], "__keyevent@0__:")+" "+lines[7])
-	}
-	return events
-}
-
-func listener(t testing.TB, b *commandtest.Bench, secret string) *command.Session {
-	t.Helper()
-	s := b.Session(t, secret)
-	b.Do(t, s, "PSUBSCRIBE", "__keyevent@*__:*")
-	return s
-}
-
 // TestP6Events: a namespace's keyspace events reach only its own subscribers, whatever other namespaces configure or subscribe to.
 func TestP6Events(t *testing.T) {
 	b := commandtest.New(t)
-	notify(t, b, "EA")
-	own := listener(t, b, commandtest.AReadSecret)
+	exectest.EnableEvents(t, b, "EA")
+	own := exectest.ListenToEvents(t, b, commandtest.AReadSecret)
 	var others []*command.Session
 	for _, secret := range []string{commandtest.BWriteSecret, commandtest.AdminSecret, commandtest.DefaultSecret} {
 		s := b.Session(t, secret)
@@ -53,15 +32,15 @@ func TestP6Events(t *testing.T) {
 	a, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
 	b.Do(t, a, "SET", "k", "v", "PX", "1")
 	b.Do(t, other, "SET", "k", "v")
-	got := eventsOf(own)
+	got := exectest.EventsOf(own)
 	for began := time.Now(); len(got) < 3 && time.Since(began) < time.Minute; time.Sleep(time.Millisecond) {
-		got = append(got, eventsOf(own)...) // waits for the sweeper's event
+		got = append(got, exectest.EventsOf(own)...) // waits for the sweeper's event
 	}
 	if want := []string{"set k", "expire k", "expired k"}; !slices.Equal(got, want) {
 		t.Errorf("the own subscriber was told %q", got)
 	}
 	for i, s := range others {
-		if got := pushed(s); got != "" {
+		if got := exectest.Pushed(s); got != "" {
 			t.Errorf("subscriber %d of another namespace was told %q", i, got)
 		}
 	}
@@ -73,21 +52,21 @@ func TestP6Events(t *testing.T) {
 // TestEventsOfFields: changes to field TTLs publish the events of Redis 7.4, also when the sweeper removes the fields.
 func TestEventsOfFields(t *testing.T) {
 	b := commandtest.New(t)
-	notify(t, b, "EA")
-	l, s := listener(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
+	exectest.EnableEvents(t, b, "EA")
+	l, s := exectest.ListenToEvents(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
 	b.Do(t, s, "HSET", "h", "a", "1", "b", "2", "c", "3")
 	b.Do(t, s, "HPERSIST", "h", "FIELDS", "1", "a") // changes nothing
 	b.Do(t, s, "HEXPIRE", "h", "100", "FIELDS", "1", "a")
 	b.Do(t, s, "HPERSIST", "h", "FIELDS", "1", "a")
 	b.Do(t, s, "HPEXPIREAT", "h", "1", "FIELDS", "1", "a") // deletes the field
-	got := eventsOf(l)
+	got := exectest.EventsOf(l)
 	want := []string{"hset h", "hexpire h", "hpersist h", "hexpire h"}
 	if !slices.Equal(got, want) {
 		t.Fatalf("told %q, want %q", got, want)
 	}
 	wait := func(n int) {
 		for began := time.Now(); len(got) < n && time.Since(began) < time.Minute; time.Sleep(time.Millisecond) {
-			got = append(got, eventsOf(l)...)
+			got = append(got, exectest.EventsOf(l)...)
 		}
 	}
 	b.Do(t, s, "HPEXPIRE", "h", "1", "FIELDS", "1", "b")
@@ -103,7 +82,7 @@ func TestEventsOfFields(t *testing.T) {
 // released when the batch ends.
 func TestEventsOfASortAreBounded(t *testing.T) {
 	b := commandtest.New(t)
-	notify(t, b, "Km")
+	exectest.EnableEvents(t, b, "Km")
 	s := b.Session(t, commandtest.AWriteSecret)
 	push := []string{"RPUSH", "l"}
 	for range 2000 {
@@ -125,15 +104,15 @@ func TestEventsOfASortAreBounded(t *testing.T) {
 // TestFailedBatchPublishesNoEvents covers both a single command and a transaction.
 func TestFailedBatchPublishesNoEvents(t *testing.T) {
 	b := commandtest.New(t)
-	notify(t, b, "EA")
-	l, s := listener(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
+	exectest.EnableEvents(t, b, "EA")
+	l, s := exectest.ListenToEvents(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
 	b.Do(t, s, "SET", "k", "v")
-	if got := eventsOf(l); !slices.Equal(got, []string{"set k"}) {
+	if got := exectest.EventsOf(l); !slices.Equal(got, []string{"set k"}) {
 		t.Fatalf("told %q", got)
 	}
 	b.Node.Data.StopWrites(store.Quiesced)
-	expect(t, b, s, "SET k w", "-TRYAGAIN ", "MULTI", "+OK", "SET k w", "+QUEUED", "PUBLISH __keyevent@0__:x y", "+QUEUED", "EXEC", "-EXECABORT ")
-	if got := eventsOf(l); got != nil {
+	exectest.Expect(t, b, s, "SET k w", "-TRYAGAIN ", "MULTI", "+OK", "SET k w", "+QUEUED", "PUBLISH __keyevent@0__:x y", "+QUEUED", "EXEC", "-EXECABORT ")
+	if got := exectest.EventsOf(l); got != nil {
 		t.Errorf("told %q of what didn't happen", got)
 	}
 }
@@ -149,8 +128,8 @@ func testEventOrder(t *testing.T, patterns int) {
 	for _, durability := range []atollpb.Durability{atollpb.Durability_DURABILITY_ASYNC, atollpb.Durability_DURABILITY_LOCAL} {
 		t.Run(durability.String(), func(t *testing.T) {
 			b := commandtest.New(t)
-			settle(t, b, func(a *atollpb.Namespace) { a.NotifyEvents, a.Durability = "E$g", durability })
-			l := listener(t, b, commandtest.AReadSecret)
+			exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.NotifyEvents, a.Durability = "E$g", durability })
+			l := exectest.ListenToEvents(t, b, commandtest.AReadSecret)
 			for i := range patterns {
 				b.Do(t, b.Session(t, commandtest.AReadSecret), "PSUBSCRIBE", fmt.Sprint("__keyevent@*__:*", i))
 			}
@@ -168,7 +147,7 @@ func testEventOrder(t *testing.T, patterns int) {
 				})
 			}
 			writers.Wait()
-			got := eventsOf(l)
+			got := exectest.EventsOf(l)
 			for i, event := range got {
 				if want := [2]string{"set k", "del k"}[i%2]; event != want {
 					t.Fatalf("event %d of %d is %q", i, len(got), event)
@@ -185,9 +164,9 @@ func testEventOrder(t *testing.T, patterns int) {
 func TestSetNotify(t *testing.T) {
 	b := commandtest.New(t)
 	clock(b) // the rate limiter must not refill
-	notify(t, b, "Ex")
+	exectest.EnableEvents(t, b, "Ex")
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "CONFIG SET notify-keyspace-events KEA", "+OK", "CONFIG SET NOTIFY-keyspace-events q", "-ERR CONFIG SET failed",
+	exectest.Expect(t, b, s, "CONFIG SET notify-keyspace-events KEA", "+OK", "CONFIG SET NOTIFY-keyspace-events q", "-ERR CONFIG SET failed",
 		"CONFIG SET notify-keyspace-events E notify-keyspace-events K", "-ERR CONFIG SET failed", "CONFIG SET notify-keyspace-events", "-ERR wrong number",
 		"CONFIG SET timeout 5", "-ERR admin permission", "CONFIG SET notify-keyspace-events K timeout 5", "-ERR admin permission")
 	want := command.NamespaceCall{Op: command.NamespaceNotify, ID: commandtest.AID, TokenID: "t-a-rw", Client: s.Peer.Remote}
@@ -195,12 +174,12 @@ func TestSetNotify(t *testing.T) {
 	if got := fmt.Sprint(b.Node.Calls); got != fmt.Sprint([]command.NamespaceCall{want}) {
 		t.Errorf("the metadata leader was asked for %v", got)
 	}
-	expect(t, b, b.Session(t, commandtest.AReadSecret), "CONFIG SET notify-keyspace-events KEA", "-NOPERM ", "CONFIG GET notify-keyspace-events", "*2\r\n$22\r\nnotify-keyspace-events\r\n$2\r\nxE")
+	exectest.Expect(t, b, b.Session(t, commandtest.AReadSecret), "CONFIG SET notify-keyspace-events KEA", "-NOPERM ", "CONFIG GET notify-keyspace-events", "*2\r\n$22\r\nnotify-keyspace-events\r\n$2\r\nxE")
 	b.Node.OnNamespaces = func(command.NamespaceCall) (command.NamespaceResult, error) {
 		return command.NamespaceResult{}, command.ErrNotForwarded
 	}
 	admin := b.Session(t, commandtest.AdminSecret)
-	expect(t, b, admin, "CONFIG SET timeout 7 notify-keyspace-events K", "-ERR the metadata service can't be reached", "CONFIG GET timeout", "*2\r\n$7\r\ntimeout\r\n$1\r\n0")
+	exectest.Expect(t, b, admin, "CONFIG SET timeout 7 notify-keyspace-events K", "-ERR the metadata service can't be reached", "CONFIG GET timeout", "*2\r\n$7\r\ntimeout\r\n$1\r\n0")
 	refused := 0
 	for range 50 {
 		if strings.HasPrefix(b.Do(t, s, "CONFIG", "SET", "notify-keyspace-events", "K"), "-LIMIT settings") {
@@ -217,7 +196,7 @@ func TestSetNotify(t *testing.T) {
 func TestSetNotifyToWhatIsShown(t *testing.T) {
 	b := commandtest.New(t)
 	clock(b) // the rate limiter must not refill
-	notify(t, b, "Ex")
+	exectest.EnableEvents(t, b, "Ex")
 	s := b.Session(t, commandtest.AWriteSecret)
 	set, _ := keyevent.Parse("KEA") // set through another node; not in this node's view yet
 	asked := 0
@@ -226,34 +205,34 @@ func TestSetNotifyToWhatIsShown(t *testing.T) {
 		asked++
 		return command.NamespaceResult{}, nil
 	}
-	expect(t, b, s, "CONFIG SET notify-keyspace-events xE", "+OK")
+	exectest.Expect(t, b, s, "CONFIG SET notify-keyspace-events xE", "+OK")
 	if want, _ := keyevent.Parse("xE"); set != want {
 		t.Errorf("%q is set, want %q", set, want)
 	}
 	for range 100 {
-		expect(t, b, s, "CONFIG SET notify-keyspace-events Ex", "+OK")
+		exectest.Expect(t, b, s, "CONFIG SET notify-keyspace-events Ex", "+OK")
 	}
 	if asked > 60 { // 20 in the first second, then 10 per second
 		t.Errorf("the metadata leader was asked %d times", asked)
 	}
-	expect(t, b, s, "CONFIG SET notify-keyspace-events K", "+OK") // the calls above didn't use up the rate for changes
+	exectest.Expect(t, b, s, "CONFIG SET notify-keyspace-events K", "+OK") // the calls above didn't use up the rate for changes
 	for _, err := range []error{command.ErrNotForwarded, context.DeadlineExceeded} {
 		b = commandtest.New(t)
-		notify(t, b, "Ex")
+		exectest.EnableEvents(t, b, "Ex")
 		b.Node.OnNamespaces = func(command.NamespaceCall) (command.NamespaceResult, error) { return command.NamespaceResult{}, err }
-		expect(t, b, b.Session(t, commandtest.AWriteSecret), "CONFIG SET notify-keyspace-events xE", "+OK", "CONFIG SET notify-keyspace-events K", "-")
+		exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "CONFIG SET notify-keyspace-events xE", "+OK", "CONFIG SET notify-keyspace-events K", "-")
 	}
 	b.Node.OnNamespaces = func(command.NamespaceCall) (command.NamespaceResult, error) {
 		return command.NamespaceResult{}, command.ErrRevoked
 	}
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "CONFIG SET notify-keyspace-events xE", "-NOAUTH")
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "CONFIG SET notify-keyspace-events xE", "-NOAUTH")
 }
 
 // TestSetNotifyWithoutALeader: a request for the current value waits less long for the metadata leader than a request for a change.
 func TestSetNotifyWithoutALeader(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.New(t)
-		notify(t, b, "Ex")
+		exectest.EnableEvents(t, b, "Ex")
 		s := b.Session(t, commandtest.AWriteSecret)
 		b.Node.Stalled = make(chan struct{}, 2)
 		for setting, want := range map[string]string{"Ex": "+OK in 1s", "K": "-MAYBE in 10s"} {
@@ -278,10 +257,10 @@ func TestSetNotifyFromManyClients(t *testing.T) {
 		var clients sync.WaitGroup
 		for range 40 {
 			s := b.Session(t, commandtest.AWriteSecret)
-			clients.Go(func() { expect(t, b, s, "CONFIG SET notify-keyspace-events Egx", "+OK") })
+			clients.Go(func() { exectest.Expect(t, b, s, "CONFIG SET notify-keyspace-events Egx", "+OK") })
 		}
 		bubbletest.Wait()
-		notify(t, b, "Egx")
+		exectest.EnableEvents(t, b, "Egx")
 		close(applied)
 		clients.Wait()
 		if len(b.Node.Calls) != 1 {
@@ -296,7 +275,7 @@ func BenchmarkSetWithEvents(b *testing.B) {
 		b.Run(classes, func(b *testing.B) {
 			bench := commandtest.New(b)
 			classes, _, heard := strings.Cut(classes, ",")
-			notify(b, bench, classes)
+			exectest.EnableEvents(b, bench, classes)
 			l, s := bench.Session(b, commandtest.AReadSecret), bench.Session(b, commandtest.AWriteSecret)
 			if heard {
 				bench.Do(b, l, "PSUBSCRIBE", "__key*__:*")
@@ -305,7 +284,7 @@ func BenchmarkSetWithEvents(b *testing.B) {
 			for b.Loop() {
 				bench.Do(b, s, "SET", "k", "v")
 				if heard {
-					pushed(l)
+					exectest.Pushed(l)
 				}
 			}
 		})

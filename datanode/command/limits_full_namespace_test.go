@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -41,7 +42,7 @@ var grows = map[string]string{
 func TestNothingGrowsInAFullNamespace(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	const largePacked = "bytes, with large packed values"
-	for name, limits := range map[string]*atollpb.Limits{"bytes": {Bytes: hard(1)}, largePacked: {Bytes: hard(1)}, "value bytes": {ValueBytes: hard(1000)}} {
+	for name, limits := range map[string]*atollpb.Limits{"bytes": {Bytes: exectest.HardLimit(1)}, largePacked: {Bytes: exectest.HardLimit(1)}, "value bytes": {ValueBytes: exectest.HardLimit(1000)}} {
 		t.Run(name, func(t *testing.T) {
 			b := commandtest.NewFrozen(t)
 			s := b.Session(t, commandtest.AWriteSecret)
@@ -54,16 +55,16 @@ func TestNothingGrowsInAFullNamespace(t *testing.T) {
 				}
 			}
 			refill := func() {
-				bound(t, b, nil)
+				exectest.SetLimits(t, b, nil)
 				fill(t, b, s, "v")
-				expect(t, b, s, "SADD k:set a b", ":2", "SADD k:set2 c", ":1", "XADD k:stream 1-1 f v", "$", "XADD k:stream 2-1 f v", "$", "XGROUP CREATE k:stream g 0", "+OK",
+				exectest.Expect(t, b, s, "SADD k:set a b", ":2", "SADD k:set2 c", ":1", "XADD k:stream 1-1 f v", "$", "XADD k:stream 2-1 f v", "$", "XGROUP CREATE k:stream g 0", "+OK",
 					"XREADGROUP GROUP g c COUNT 1 STREAMS k:stream >", "*1")
 				if name == largePacked {
-					for _, w := range wholeTypeTable {
-						expect(t, b, s, w.fillLine("k:"+w.name, 0, 400), ":", "EXPIRE k:"+w.name+" 5000", ":1")
+					for _, w := range exectest.WholeTypeTable {
+						exectest.Expect(t, b, s, w.FillLine("k:"+w.Name, 0, 400), ":", "EXPIRE k:"+w.Name+" 5000", ":1")
 					}
 				}
-				bound(t, b, limits)
+				exectest.SetLimits(t, b, limits)
 			}
 			for _, line := range growthLines {
 				refill()
@@ -74,13 +75,13 @@ func TestNothingGrowsInAFullNamespace(t *testing.T) {
 				}
 				call(called, words)
 			}
-			for _, l := range leaves() {
-				if l.spec.Flags&family.FlagWrite == 0 {
+			for _, l := range exectest.Leaves() {
+				if l.Spec.Flags&family.FlagWrite == 0 {
 					continue
 				}
 				refill()
-				for _, line := range l.lines(t, rng) {
-					if at := len(l.words) + rng.IntN(len(line)); at < len(line) && l.time(len(line)) != at {
+				for _, line := range l.Lines(t, rng) {
+					if at := len(l.Words) + rng.IntN(len(line)); at < len(line) && l.Time(len(line)) != at {
 						line[at] = long
 					}
 					call(l.String(), line)
@@ -97,12 +98,12 @@ func TestConsumersGoOnInAFullNamespace(t *testing.T) {
 	for i := range 1000 {
 		b.Do(t, s, "XADD", "q", fmt.Sprint(i+1, "-0"), "f", strings.Repeat("v", 100))
 	}
-	expect(t, b, s, "XGROUP CREATE q g 0", "+OK", "XGROUP CREATECONSUMER q g c", ":1", "XGROUP CREATECONSUMER q g d", ":1", "SET longer v", "+OK", "SET other v", "+OK")
-	bound(t, b, &atollpb.Limits{Bytes: hard(1000)})
-	expect(t, b, s, "XADD q * f v", "-LIMIT bytes:", "XREADGROUP GROUP g "+strings.Repeat("n", 1<<20)+" STREAMS q >", "-LIMIT bytes:", "XAUTOCLAIM q g new 0 0", "*3",
+	exectest.Expect(t, b, s, "XGROUP CREATE q g 0", "+OK", "XGROUP CREATECONSUMER q g c", ":1", "XGROUP CREATECONSUMER q g d", ":1", "SET longer v", "+OK", "SET other v", "+OK")
+	exectest.SetLimits(t, b, &atollpb.Limits{Bytes: exectest.HardLimit(1000)})
+	exectest.Expect(t, b, s, "XADD q * f v", "-LIMIT bytes:", "XREADGROUP GROUP g "+strings.Repeat("n", 1<<20)+" STREAMS q >", "-LIMIT bytes:", "XAUTOCLAIM q g new 0 0", "*3",
 		"RENAME other longest", "-LIMIT bytes:", "RENAME other longer", "+OK", "RENAME longer short", "+OK", "EXPIRE short 100", ":1")
 	for i := range 100 {
-		expect(t, b, s, "XREADGROUP GROUP g c COUNT 10 STREAMS q >", "*1", fmt.Sprintf("XCLAIM q g d 0 %d-0", i*10+1), "*1", "XAUTOCLAIM q g c 0 0", "*3")
+		exectest.Expect(t, b, s, "XREADGROUP GROUP g c COUNT 10 STREAMS q >", "*1", fmt.Sprintf("XCLAIM q g d 0 %d-0", i*10+1), "*1", "XAUTOCLAIM q g c 0 0", "*3")
 		if i%2 == 1 {
 			ack := []string{"XACK", "q", "g"}
 			for k := range 20 {
@@ -113,7 +114,7 @@ func TestConsumersGoOnInAFullNamespace(t *testing.T) {
 			}
 		}
 	}
-	expect(t, b, s, "XREADGROUP GROUP g c STREAMS q >", "*-1", "XTRIM q MAXLEN 0", ":1000", "DEL q", ":1")
+	exectest.Expect(t, b, s, "XREADGROUP GROUP g c STREAMS q >", "*-1", "XTRIM q MAXLEN 0", ":1000", "DEL q", ":1")
 }
 
 // In a full namespace, many groups can't each make all of a stream's entries pending.
@@ -125,10 +126,10 @@ func TestPendingEntriesAreBounded(t *testing.T) {
 		b.Do(t, s, "XADD", "q", "*", "f", "v")
 	}
 	for i := range groups {
-		expect(t, b, s, fmt.Sprint("XGROUP CREATE q ", i, " 0"), "+OK", fmt.Sprint("XGROUP CREATECONSUMER q ", i, " c"), ":1")
+		exectest.Expect(t, b, s, fmt.Sprint("XGROUP CREATE q ", i, " 0"), "+OK", fmt.Sprint("XGROUP CREATECONSUMER q ", i, " c"), ":1")
 	}
 	before := b.Node.Data.Usage(commandtest.AID).Bytes
-	bound(t, b, &atollpb.Limits{Bytes: hard(uint64(before))})
+	exectest.SetLimits(t, b, &atollpb.Limits{Bytes: exectest.HardLimit(uint64(before))})
 	for i := range 10 * groups {
 		b.Do(t, s, "XREADGROUP", "GROUP", fmt.Sprint(i%groups), "c", "COUNT", fmt.Sprint(1+i/groups), "STREAMS", "q", ">")
 	}
@@ -146,12 +147,12 @@ func TestWorkersGoOnInAFullNamespace(t *testing.T) {
 			b.Do(t, s, "XADD", "q", fmt.Sprint(i+1, "-0"), "f", "v")
 		}
 		for i := range groups {
-			expect(t, b, s, fmt.Sprint("XGROUP CREATE q ", i, " 0"), "+OK")
+			exectest.Expect(t, b, s, fmt.Sprint("XGROUP CREATE q ", i, " 0"), "+OK")
 		}
-		bound(t, b, &atollpb.Limits{Bytes: hard(1000)})
+		exectest.SetLimits(t, b, &atollpb.Limits{Bytes: exectest.HardLimit(1000)})
 		for _, count := range []string{"", "COUNT 1000 "} {
 			for i := range groups {
-				expect(t, b, s, fmt.Sprintf("XREADGROUP GROUP %d %s %sSTREAMS q >", i, "pod"+count[:min(1, len(count))], count), "*1")
+				exectest.Expect(t, b, s, fmt.Sprintf("XREADGROUP GROUP %d %s %sSTREAMS q >", i, "pod"+count[:min(1, len(count))], count), "*1")
 				got := b.Do(t, s, "XPENDING", "q", fmt.Sprint(i), "-", "+", "5000")
 				ack := []string{"XACK", "q", fmt.Sprint(i)}
 				for word := range strings.FieldsSeq(got) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -22,31 +23,11 @@ func withTxMemory(t *testing.T, bytes int) (*commandtest.Bench, *command.Session
 	return b, b.Session(t, commandtest.AWriteSecret)
 }
 
-// numbered returns the lines count times, with each # replaced by a number from 1 on.
-func numbered(count int, lines ...string) (all []string) {
-	for i := range count {
-		for _, line := range lines {
-			all = append(all, strings.ReplaceAll(line, "#", fmt.Sprint(i+1)))
-		}
-	}
-	return all
-}
-
-// mustRun sends commands, none of which may fail.
-func mustRun(t *testing.T, b *commandtest.Bench, s *command.Session, lines ...string) {
-	t.Helper()
-	for _, line := range lines {
-		if got := b.Do(t, s, strings.Fields(line)...); got[0] == '-' || strings.Contains(got, "\n-") {
-			t.Fatalf("%.60s: got %.200q", line, got)
-		}
-	}
-}
-
 func mustTransact(t *testing.T, b *commandtest.Bench, s *command.Session, lines ...string) {
 	t.Helper()
-	mustRun(t, b, s, "MULTI")
-	mustRun(t, b, s, lines...)
-	mustRun(t, b, s, "EXEC")
+	exectest.MustRun(t, b, s, "MULTI")
+	exectest.MustRun(t, b, s, lines...)
+	exectest.MustRun(t, b, s, "EXEC")
 }
 
 // All versions of the value together are several times as large as the memory. In a row, @ stands for a long string.
@@ -71,16 +52,16 @@ func TestRewritesOfOneValueNeedMemoryForOne(t *testing.T) {
 				rewrite, count := fill(c.rewrite), 2*memory/size
 				b, s := withTxMemory(t, memory)
 				result := func(run func()) string {
-					mustRun(t, b, s, "DEL k copy", fill(c.create))
+					exectest.MustRun(t, b, s, "DEL k copy", fill(c.create))
 					run()
 					return b.Do(t, s, strings.Fields(c.check)...)
 				}
-				want := result(func() { mustRun(t, b, s, numbered(count, rewrite)...) })
+				want := result(func() { exectest.MustRun(t, b, s, exectest.Numbered(count, rewrite)...) })
 				script := fmt.Sprintf("for i = 1, %d do %s end return 1", count, luaCallOf(rewrite))
-				if result(func() { expectEval(t, b, s, script, ":1", "k", "copy") }) != want {
+				if result(func() { exectest.ExpectEval(t, b, s, script, ":1", "k", "copy") }) != want {
 					t.Error("a script leaves another value than single commands")
 				}
-				if result(func() { mustTransact(t, b, s, numbered(count, rewrite)...) }) != want {
+				if result(func() { mustTransact(t, b, s, exectest.Numbered(count, rewrite)...) }) != want {
 					t.Error("a transaction leaves another value than single commands")
 				}
 			})
@@ -106,10 +87,10 @@ func TestDeletionsNeedNoMemoryForValues(t *testing.T) {
 			t.Run(fmt.Sprint(strings.Fields(c.remove)[0], size), func(t *testing.T) {
 				b, s := withTxMemory(t, memory)
 				count := 2 * memory / size
-				mustRun(t, b, s, numbered(count, strings.ReplaceAll(c.create, "@", strings.Repeat("v", size)))...)
-				mustRun(t, b, s, "MSET "+strings.Join(numbered(1000, "other# v"), " ")) // Displaces the cached sizes.
-				mustRun(t, b, s, c.remove+" "+strings.Join(numbered(count, c.argument), " "))
-				if left := bytesOfA(b); left > 2*int64(size) {
+				exectest.MustRun(t, b, s, exectest.Numbered(count, strings.ReplaceAll(c.create, "@", strings.Repeat("v", size)))...)
+				exectest.MustRun(t, b, s, "MSET "+strings.Join(exectest.Numbered(1000, "other# v"), " ")) // Displaces the cached sizes.
+				exectest.MustRun(t, b, s, c.remove+" "+strings.Join(exectest.Numbered(count, c.argument), " "))
+				if left := exectest.BytesOfA(b); left > 2*int64(size) {
 					t.Errorf("%d bytes are left", left)
 				}
 			})
@@ -119,11 +100,11 @@ func TestDeletionsNeedNoMemoryForValues(t *testing.T) {
 
 // fillSeries creates the series k with about that many chunks.
 func fillSeries(t *testing.T, b *commandtest.Bench, s *command.Session, chunks int) {
-	mustRun(t, b, s, "TS.CREATE k RETENTION 100000", "TS.MADD "+strings.Join(numbered(14*chunks, "k # #.123456789012345e-30"), " "))
+	exectest.MustRun(t, b, s, "TS.CREATE k RETENTION 100000", "TS.MADD "+strings.Join(exectest.Numbered(14*chunks, "k # #.123456789012345e-30"), " "))
 }
 
 func fillStream(t *testing.T, b *commandtest.Bench, s *command.Session, entries int) {
-	mustRun(t, b, s, numbered(entries, "XADD k # f v")...)
+	exectest.MustRun(t, b, s, exectest.Numbered(entries, "XADD k # f v")...)
 }
 
 // After an outage, each write of a transaction trims its whole key.
@@ -143,10 +124,10 @@ func TestTrimsDoNotFailATransaction(t *testing.T) {
 		t.Run(c.write, func(t *testing.T) {
 			b, s := withTxMemory(t, 16<<20)
 			c.fill(t, b, s, c.rows)
-			mustRun(t, b, s, numbered(c.keys, "COPY k k#")...)
-			mustTransact(t, b, s, numbered(c.keys, c.write)...)
-			for _, check := range numbered(c.keys, c.check) {
-				expect(t, b, s, check, "*1\r\n")
+			exectest.MustRun(t, b, s, exectest.Numbered(c.keys, "COPY k k#")...)
+			mustTransact(t, b, s, exectest.Numbered(c.keys, c.write)...)
+			for _, check := range exectest.Numbered(c.keys, c.check) {
+				exectest.Expect(t, b, s, check, "*1\r\n")
 			}
 		})
 	}
@@ -157,17 +138,17 @@ func TestPostponedRetentionIsInvisible(t *testing.T) {
 	const keys = 4000
 	b, s := withTxMemory(t, 16<<20)
 	fillSeries(t, b, s, 20)
-	mustRun(t, b, s, numbered(keys, "COPY k k#")...)
-	mustTransact(t, b, s, numbered(keys, "TS.ADD k# 9000000 1")...)
-	postponed := bytesOfA(b)
+	exectest.MustRun(t, b, s, exectest.Numbered(keys, "COPY k k#")...)
+	mustTransact(t, b, s, exectest.Numbered(keys, "TS.ADD k# 9000000 1")...)
+	postponed := exectest.BytesOfA(b)
 	for i, lines := range [][]string{{"TS.RANGE # - +"}, {"TS.DEL # 0 1000"}, {"TS.ALTER # RETENTION 0", "TS.RANGE # - +"}} {
 		for _, line := range lines {
 			trimmed := strings.ReplaceAll(line, "#", fmt.Sprint("k", 1+i))
-			expect(t, b, s, strings.ReplaceAll(line, "#", fmt.Sprint("k", keys-i)), b.Do(t, s, strings.Fields(trimmed)...))
+			exectest.Expect(t, b, s, strings.ReplaceAll(line, "#", fmt.Sprint("k", keys-i)), b.Do(t, s, strings.Fields(trimmed)...))
 		}
 	}
-	mustTransact(t, b, s, numbered(keys, "TS.ADD k# 9000001 1")...)
-	if left := bytesOfA(b); left > postponed/2 {
+	mustTransact(t, b, s, exectest.Numbered(keys, "TS.ADD k# 9000001 1")...)
+	if left := exectest.BytesOfA(b); left > postponed/2 {
 		t.Errorf("the next writes have left %d of %d bytes", left, postponed)
 	}
 }
@@ -177,9 +158,9 @@ func TestLargeValueAfterATrim(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	b, s := withTxMemory(t, 16<<20)
 	fillSeries(t, b, s, 600)
-	mustRun(t, b, s, numbered(200, "RPUSH list "+strings.Repeat("v", 100_000))...)
-	mustRun(t, b, s, "MULTI", "TS.DEL k 1000 8000", "COPY list copy", "TS.RANGE k 1000 8000")
-	expect(t, b, s, "EXEC", "*3\r\n:7001\r\n:1\r\n*0\r\n", "LLEN copy", ":200")
+	exectest.MustRun(t, b, s, exectest.Numbered(200, "RPUSH list "+strings.Repeat("v", 100_000))...)
+	exectest.MustRun(t, b, s, "MULTI", "TS.DEL k 1000 8000", "COPY list copy", "TS.RANGE k 1000 8000")
+	exectest.Expect(t, b, s, "EXEC", "*3\r\n:7001\r\n:1\r\n*0\r\n", "LLEN copy", ":200")
 }
 
 // A deletion in the source removes the destination's last sample, which moves the destination's retention back.
@@ -188,10 +169,10 @@ func TestPostponedRetentionOfADestination(t *testing.T) {
 	const keys = 3000 // Their trims spend the transaction's budget.
 	b, s := withTxMemory(t, 16<<20)
 	fillSeries(t, b, s, 20)
-	mustRun(t, b, s, numbered(keys, "COPY k k#")...)
-	mustRun(t, b, s, numbered(2, "TS.CREATE source#", "COPY k sums#", "TS.CREATERULE source# sums# AGGREGATION sum 1", "TS.ADD source# 9000000 1")...)
-	mustRun(t, b, s, "TS.ADD source1 9000001 1")
-	mustTransact(t, b, s, append(numbered(keys, "TS.ADD k# 9000000 1"), "TS.ADD source2 9000001 1")...)
-	mustRun(t, b, s, numbered(2, "TS.DEL source# 9000001 9000001")...)
-	expect(t, b, s, "TS.RANGE sums2 - + COUNT 1", b.Do(t, s, "TS.RANGE", "sums1", "-", "+", "COUNT", "1"))
+	exectest.MustRun(t, b, s, exectest.Numbered(keys, "COPY k k#")...)
+	exectest.MustRun(t, b, s, exectest.Numbered(2, "TS.CREATE source#", "COPY k sums#", "TS.CREATERULE source# sums# AGGREGATION sum 1", "TS.ADD source# 9000000 1")...)
+	exectest.MustRun(t, b, s, "TS.ADD source1 9000001 1")
+	mustTransact(t, b, s, append(exectest.Numbered(keys, "TS.ADD k# 9000000 1"), "TS.ADD source2 9000001 1")...)
+	exectest.MustRun(t, b, s, exectest.Numbered(2, "TS.DEL source# 9000001 9000001")...)
+	exectest.Expect(t, b, s, "TS.RANGE sums2 - + COUNT 1", b.Do(t, s, "TS.RANGE", "sums1", "-", "+", "COUNT", "1"))
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -17,10 +18,10 @@ return job`
 
 // Workers drain a queue that fills its namespace, also if eviction finds no victim or the limit was lowered.
 func TestWorkersDrainAFullNamespace(t *testing.T) {
-	full := func(used int64) *atollpb.Limits { return &atollpb.Limits{Bytes: hard(uint64(used))} }
+	full := func(used int64) *atollpb.Limits { return &atollpb.Limits{Bytes: exectest.HardLimit(uint64(used))} }
 	for name, limit := range map[string]func(a *atollpb.Namespace, used int64){
 		"bytes":   func(a *atollpb.Namespace, used int64) { a.Limits = full(used) },
-		"keys":    func(a *atollpb.Namespace, _ int64) { a.Limits = &atollpb.Limits{Keys: hard(1)} },
+		"keys":    func(a *atollpb.Namespace, _ int64) { a.Limits = &atollpb.Limits{Keys: exectest.HardLimit(1)} },
 		"lowered": func(a *atollpb.Namespace, _ int64) { a.Limits = full(1000) },
 		"no victim": func(a *atollpb.Namespace, used int64) {
 			a.Limits, a.Eviction = full(used), atollpb.EvictionPolicy_EVICTION_POLICY_VOLATILE_LRU
@@ -34,7 +35,7 @@ func TestWorkersDrainAFullNamespace(t *testing.T) {
 			for i := range jobs {
 				b.Do(t, s, "RPUSH", "queue", job(i))
 			}
-			settle(t, b, func(a *atollpb.Namespace) { limit(a, b.Node.Data.Usage(commandtest.AID).Bytes) })
+			exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { limit(a, b.Node.Data.Usage(commandtest.AID).Bytes) })
 			if got := b.Do(t, s, "SET", "other", job(0)); got[0] != '-' {
 				t.Fatalf("the namespace isn't full: %q", got)
 			}
@@ -42,10 +43,10 @@ func TestWorkersDrainAFullNamespace(t *testing.T) {
 				if got := b.Pipeline(t, s, []string{"PING"}, []string{"EVAL", reserveJob, "2", "queue", "reserved"}); !strings.Contains(got, job(i)) {
 					t.Fatalf("job %d: %.100q", i, got)
 				}
-				expect(t, b, s, "MULTI", "+OK", "LMOVE queue active LEFT RIGHT", queued, "HSET state job active", queued, "EXEC", "*2\r\n$",
+				exectest.Expect(t, b, s, "MULTI", "+OK", "LMOVE queue active LEFT RIGHT", exectest.Queued, "HSET state job active", exectest.Queued, "EXEC", "*2\r\n$",
 					"ZPOPMIN reserved", "*2", "DEL active state", ":2")
 			}
-			expect(t, b, s, "DBSIZE", ":0")
+			exectest.Expect(t, b, s, "DBSIZE", ":0")
 		})
 	}
 }
@@ -54,14 +55,14 @@ func TestWorkersDrainAFullNamespace(t *testing.T) {
 func TestRequestIsJudgedAsAWhole(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{Keys: hard(1)})
-	expect(t, b, s, "SET a v", "+OK",
-		"MULTI", "+OK", "SET b v", queued, "DEL a", queued, "EXEC", "*2",
+	exectest.SetLimits(t, b, &atollpb.Limits{Keys: exectest.HardLimit(1)})
+	exectest.Expect(t, b, s, "SET a v", "+OK",
+		"MULTI", "+OK", "SET b v", exectest.Queued, "DEL a", exectest.Queued, "EXEC", "*2",
 		"EVAL redis.call('set','a','v')redis.call('del','b') 2 a b", "$-1",
-		"MULTI", "+OK", "SET b v", queued, "SET c v", queued, "DEL a", queued, "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys",
+		"MULTI", "+OK", "SET b v", exectest.Queued, "SET c v", exectest.Queued, "DEL a", exectest.Queued, "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys",
 		"EVAL redis.call('set','b','v')redis.call('set','c','v')redis.call('del','a') 3 a b c", "-LIMIT keys",
 		// A removal that finds nothing doesn't open the margin.
-		"MULTI", "+OK", "DEL b", queued, "LTRIM c 0 9", queued, "LMOVE c d LEFT LEFT", queued, "SET b v", queued, "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys",
+		"MULTI", "+OK", "DEL b", exectest.Queued, "LTRIM c 0 9", exectest.Queued, "LMOVE c d LEFT LEFT", exectest.Queued, "SET b v", exectest.Queued, "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys",
 		"KEYS *", "*1\r\n$1\r\na")
 	// A script's result doesn't depend on the other commands of its batch.
 	got := b.Pipeline(t, s, []string{"EVAL", "#!lua flags=allow-oom\nreturn 1", "0"}, []string{"EVAL", "return redis.call('set','b','v')", "1", "b"}, []string{"EXISTS", "b"})
@@ -83,16 +84,16 @@ func TestMarginIsBounded(t *testing.T) {
 			limits *atollpb.Limits
 			want   int // The number of writes that fit.
 		}{
-			{&atollpb.Limits{Keys: hard(1)}, 16},
-			{&atollpb.Limits{Keys: hard(200)}, 219},
-			{&atollpb.Limits{Bytes: hard(1 << 20)}, (1<<20 + 256<<10) / 50_000},
-			{&atollpb.Limits{Bytes: hard(5_010_000)}, 110},
+			{&atollpb.Limits{Keys: exectest.HardLimit(1)}, 16},
+			{&atollpb.Limits{Keys: exectest.HardLimit(200)}, 219},
+			{&atollpb.Limits{Bytes: exectest.HardLimit(1 << 20)}, (1<<20 + 256<<10) / 50_000},
+			{&atollpb.Limits{Bytes: exectest.HardLimit(5_010_000)}, 110},
 		} {
 			b := commandtest.New(t)
 			s := b.Session(t, commandtest.AWriteSecret)
 			b.Do(t, s, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='write', flags={'allow-oom'}, callback=function(KEYS, ARGV) "+write+" end}")
-			expect(t, b, s, "RPUSH k"+strings.Repeat(" v", 300), ":300")
-			bound(t, b, c.limits)
+			exectest.Expect(t, b, s, "RPUSH k"+strings.Repeat(" v", 300), ":300")
+			exectest.SetLimits(t, b, c.limits)
 			fitted, value := 0, strings.Repeat("v", 50_000)
 			for i := range c.want + 10 {
 				if got := b.Do(t, s, append(call, fmt.Sprint(i), value)...); got == "+OK\r\n" {
@@ -112,7 +113,7 @@ func TestMarginIsBounded(t *testing.T) {
 func TestOverdraftIsBounded(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{Bytes: hard(1 << 20)})
+	exectest.SetLimits(t, b, &atollpb.Limits{Bytes: exectest.HardLimit(1 << 20)})
 	before := b.Node.Data.Applied().Index
 	if got := b.Do(t, s, "EVAL", "for i = 1, 500 do redis.call('rpush', KEYS[1], ARGV[1]) end", "1", "list", strings.Repeat("v", 60_000)); !strings.HasPrefix(got, "-LIMIT bytes") {
 		t.Errorf("got %q", got)
@@ -125,16 +126,16 @@ func TestOverdraftIsBounded(t *testing.T) {
 // The margin begins anew whenever a limit is lowered, also to a value that it has had before.
 func TestMarginAfterTheLimitReturns(t *testing.T) {
 	b := commandtest.New(t)
-	s, limits := b.Session(t, commandtest.AWriteSecret), &atollpb.Limits{Bytes: hard(1 << 20)}
+	s, limits := b.Session(t, commandtest.AWriteSecret), &atollpb.Limits{Bytes: exectest.HardLimit(1 << 20)}
 	for range 2 {
-		bound(t, b, nil)
+		exectest.SetLimits(t, b, nil)
 		for range 20 {
-			expect(t, b, s, "RPUSH queue "+strings.Repeat("j", 60_000), ":")
+			exectest.Expect(t, b, s, "RPUSH queue "+strings.Repeat("j", 60_000), ":")
 		}
-		bound(t, b, limits)
+		exectest.SetLimits(t, b, limits)
 		if got := b.Do(t, s, "EVAL", reserveJob, "2", "queue", "reserved"); got[0] != '$' {
 			t.Errorf("got %q", got)
 		}
-		expect(t, b, s, "DEL reserved", ":1")
+		exectest.Expect(t, b, s, "DEL reserved", ":1")
 	}
 }

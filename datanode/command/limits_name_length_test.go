@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
@@ -42,7 +43,7 @@ func TestLongNames(t *testing.T) {
 			t.Errorf("%s of a long value, or of what is only looked for: %.200q", line, got)
 		}
 	}
-	expect(t, b, s, "MULTI", "+OK", "SET "+long+" v", "-ERR a name is too long", "EXEC", "-EXECABORT ")
+	exectest.Expect(t, b, s, "MULTI", "+OK", "SET "+long+" v", "-ERR a name is too long", "EXEC", "-EXECABORT ")
 }
 
 // Overlong names that already exist can be read, renamed and deleted.
@@ -64,6 +65,6 @@ func TestLongNamesOfBefore(t *testing.T) {
 		t.Fatal(err)
 	}
 	tx.End()
-	expect(t, b, s, "SCARD "+long, ":2", "SISMEMBER set "+long, ":1", "SMOVE set other "+long, "-ERR a name is too long", "COPY set copy", ":1", "SREM copy "+long, ":1", "EXPIRE "+long+" 100", ":1",
+	exectest.Expect(t, b, s, "SCARD "+long, ":2", "SISMEMBER set "+long, ":1", "SMOVE set other "+long, "-ERR a name is too long", "COPY set copy", ":1", "SREM copy "+long, ":1", "EXPIRE "+long+" 100", ":1",
 		"RENAME "+long+" short", "+OK", "SISMEMBER short "+long, ":1", "DEL short set copy", ":3", "DBSIZE", ":0")
 }

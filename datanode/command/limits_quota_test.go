@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -98,10 +99,10 @@ func TestEveryWriteAsksTheLimits(t *testing.T) {
 	}
 	usage := func() store.Counters { return b.Node.Data.Usage(commandtest.AID) }
 	untried, gains := map[string]bool{}, 0
-	for _, l := range leaves() {
-		if l.spec.Flags&(family.FlagWrite|family.FlagNotes) != 0 {
+	for _, l := range exectest.Leaves() {
+		if l.Spec.Flags&(family.FlagWrite|family.FlagNotes) != 0 {
 			// The excluded commands have their own tests.
-			untried[l.String()] = l.words[0] != "import" && (l.words[0] != "function" || l.words[1] == "load")
+			untried[l.String()] = l.Words[0] != "import" && (l.Words[0] != "function" || l.Words[1] == "load")
 		}
 	}
 	for _, line := range slices.Concat(lookupLines, slices.Sorted(maps.Keys(newerLookupLines)), gainLines) {
@@ -121,15 +122,15 @@ func TestEveryWriteAsksTheLimits(t *testing.T) {
 			after := usage()
 			var limits []*atollpb.Limits
 			if after.Keys > before.Keys {
-				limits = append(limits, &atollpb.Limits{Keys: hard(uint64(after.Keys - 1))})
+				limits = append(limits, &atollpb.Limits{Keys: exectest.HardLimit(uint64(after.Keys - 1))})
 			}
 			if after.Bytes > before.Bytes+freeBytes(name) {
-				limits = append(limits, &atollpb.Limits{Bytes: hard(uint64(after.Bytes - freeBytes(name) - 1))})
+				limits = append(limits, &atollpb.Limits{Bytes: exectest.HardLimit(uint64(after.Bytes - freeBytes(name) - 1))})
 			}
 			for _, l := range limits {
 				gains++
 				b.Pipeline(t, s, setup...)
-				bound(t, b, l)
+				exectest.SetLimits(t, b, l)
 				for mode, call := range callers {
 					got := b.Pipeline(t, s, call(words)...)
 					if now := usage(); now != before || !strings.Contains(got, "LIMIT ") && !strings.Contains(got, "not allowed from script") {
@@ -137,7 +138,7 @@ func TestEveryWriteAsksTheLimits(t *testing.T) {
 						break
 					}
 				}
-				bound(t, b, nil)
+				exectest.SetLimits(t, b, nil)
 			}
 			if !strings.Contains(line, " K") && !strings.Contains(line, "DUMP") {
 				break
@@ -158,29 +159,29 @@ func TestEveryWriteAsksTheLimits(t *testing.T) {
 func TestFloatSumKeepsToValueBytes(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{ValueBytes: hard(100)})
-	expect(t, b, s, "INCRBYFLOAT k 1e300", "-LIMIT value bytes", "EXISTS k", ":0", "INCRBYFLOAT k 1e3", "$4")
+	exectest.SetLimits(t, b, &atollpb.Limits{ValueBytes: exectest.HardLimit(100)})
+	exectest.Expect(t, b, s, "INCRBYFLOAT k 1e300", "-LIMIT value bytes", "EXISTS k", ":0", "INCRBYFLOAT k 1e3", "$4")
 }
 
 // Flushed keys don't count against the limits, so UNFLUSH must check that they fit.
 func TestUnflushAsksTheLimits(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{Keys: hard(4)})
-	expect(t, b, s, "MSET a 1 b 2 c 3", "+OK", "FLUSHDB", "+OK", "SELECT 1", "+OK", "MSET d 1 e 2", "+OK", "UNFLUSH", "-LIMIT keys:", "UNFLUSH LIST", "*1")
+	exectest.SetLimits(t, b, &atollpb.Limits{Keys: exectest.HardLimit(4)})
+	exectest.Expect(t, b, s, "MSET a 1 b 2 c 3", "+OK", "FLUSHDB", "+OK", "SELECT 1", "+OK", "MSET d 1 e 2", "+OK", "UNFLUSH", "-LIMIT keys:", "UNFLUSH LIST", "*1")
 	flush := b.Node.Data.Namespace(commandtest.AID).UndoableFlushDBs()[0].Flush
 	if refused := b.Executor.Unflush(t.Context(), commandtest.AID, flush); !strings.HasPrefix(refused, "LIMIT keys:") {
 		t.Errorf("an operator's unflush: %q", refused)
 	}
 	// The keys that UNFLUSH restores, and those that it replaces, count for the rest of a transaction or script.
-	expect(t, b, s, "DEL e", ":1", "MULTI", "+OK", "UNFLUSH", "+QUEUED", "SET f 1", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys:",
+	exectest.Expect(t, b, s, "DEL e", ":1", "MULTI", "+OK", "UNFLUSH", "+QUEUED", "SET f 1", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys:",
 		"EVAL redis.call('unflush');redis.call('set','f',1) 0", "-LIMIT keys:",
 		"MULTI", "+OK", "SET f 1", "+QUEUED", "UNFLUSH", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys:",
 		"MULTI", "+OK", "SWAPDB 0 1", "+QUEUED", "MSET f 1 g 2", "+QUEUED", "UNFLUSH", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys:",
 		"UNFLUSH", "*4", "SELECT 0", "+OK", "MULTI", "+OK", "FLUSHDB", "+QUEUED", "MSET x 1 y 2 z 3", "+QUEUED", "EXEC", "*2\r\n+OK\r\n+OK")
 	// An UNFLUSH that adds nothing on balance works even above the limits.
-	bound(t, b, &atollpb.Limits{Keys: hard(1), Bytes: hard(1), ValueBytes: hard(1)})
-	expect(t, b, s, "UNFLUSH", "*4", "GET a", "$1\r\n1", "UNFLUSH LIST", "*1", "UNFLUSH 1 2", "-ERR syntax")
+	exectest.SetLimits(t, b, &atollpb.Limits{Keys: exectest.HardLimit(1), Bytes: exectest.HardLimit(1), ValueBytes: exectest.HardLimit(1)})
+	exectest.Expect(t, b, s, "UNFLUSH", "*4", "GET a", "$1\r\n1", "UNFLUSH LIST", "*1", "UNFLUSH 1 2", "-ERR syntax")
 	if got := b.Node.Data.Usage(commandtest.AID).Keys; got != 4 {
 		t.Errorf("%d keys are there", got)
 	}
@@ -190,15 +191,15 @@ func TestUnflushAsksTheLimits(t *testing.T) {
 func TestUnflushesOfOneTransactionAddUp(t *testing.T) {
 	b := commandtest.NewFrozen(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{Keys: hard(3)})
+	exectest.SetLimits(t, b, &atollpb.Limits{Keys: exectest.HardLimit(3)})
 	for db := range 2 {
-		expect(t, b, s, fmt.Sprint("SELECT ", db), "+OK", "MSET a 1 b 2", "+OK", "FLUSHDB", "+OK")
+		exectest.Expect(t, b, s, fmt.Sprint("SELECT ", db), "+OK", "MSET a 1 b 2", "+OK", "FLUSHDB", "+OK")
 	}
-	expect(t, b, s, "MULTI", "+OK")
+	exectest.Expect(t, b, s, "MULTI", "+OK")
 	for _, a := range b.Node.Data.Namespace(commandtest.AID).UndoableFlushDBs() {
-		expect(t, b, s, fmt.Sprint("UNFLUSH ", a.Flush), "+QUEUED")
+		exectest.Expect(t, b, s, fmt.Sprint("UNFLUSH ", a.Flush), "+QUEUED")
 	}
-	expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys:")
+	exectest.Expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys:")
 }
 
 // An import is refused where a client's write would be, and nothing of the refused batch is written.
@@ -206,25 +207,25 @@ func TestImportAsksTheLimits(t *testing.T) {
 	b := commandtest.New(t)
 	long := strings.Repeat("v", 60)
 	load := func(want string, items ...string) []string {
-		return append(line("IMPORT LOAD i 0 1 REDIS REPLACE", items...), want)
+		return append(exectest.Line("IMPORT LOAD i 0 1 REDIS REPLACE", items...), want)
 	}
-	importing(t, b, []string{"IMPORT", "BEGIN", "i", "", "0", "+OK"})
-	bound(t, b, &atollpb.Limits{Keys: hard(1)})
-	importing(t, b, load("-IMPORTAT 1 LIMIT keys", "0", "a", "0", form0("1"), "1", "a", "0", form0("1")),
-		line("IMPORT APPLY i 0 1 STRICT 0 2 INCR a 0 2 INCR b", "-IMPORTAT 1 LIMIT keys"))
-	bound(t, b, &atollpb.Limits{Bytes: hard(100)})
-	importing(t, b, load("-IMPORTAT 1 LIMIT bytes", "0", "a", "0", form0(long), "0", "b", "0", form0(long)),
-		line("IMPORT APPLY i 0 1 STRICT 0 4 SETRANGE a 200 x", "-IMPORTAT 0 LIMIT bytes"))
-	bound(t, b, &atollpb.Limits{ValueBytes: hard(50)})
+	exectest.ExpectOnNewSession(t, b, []string{"IMPORT", "BEGIN", "i", "", "0", "+OK"})
+	exectest.SetLimits(t, b, &atollpb.Limits{Keys: exectest.HardLimit(1)})
+	exectest.ExpectOnNewSession(t, b, load("-IMPORTAT 1 LIMIT keys", "0", "a", "0", exectest.RDBString("1"), "1", "a", "0", exectest.RDBString("1")),
+		exectest.Line("IMPORT APPLY i 0 1 STRICT 0 2 INCR a 0 2 INCR b", "-IMPORTAT 1 LIMIT keys"))
+	exectest.SetLimits(t, b, &atollpb.Limits{Bytes: exectest.HardLimit(100)})
+	exectest.ExpectOnNewSession(t, b, load("-IMPORTAT 1 LIMIT bytes", "0", "a", "0", exectest.RDBString(long), "0", "b", "0", exectest.RDBString(long)),
+		exectest.Line("IMPORT APPLY i 0 1 STRICT 0 4 SETRANGE a 200 x", "-IMPORTAT 0 LIMIT bytes"))
+	exectest.SetLimits(t, b, &atollpb.Limits{ValueBytes: exectest.HardLimit(50)})
 	list := func(elements ...string) string {
 		value := []byte{1, byte(len(elements))}
 		for _, e := range elements {
-			value = append(value, form0(e)[1:]...)
+			value = append(value, exectest.RDBString(e)[1:]...)
 		}
 		return string(value)
 	}
-	importing(t, b, load("-IMPORTAT 0 LIMIT value bytes", "0", "a", "0", form0(long)), load("-IMPORTAT 0 LIMIT value bytes", "0", "a", "0", list("x", long)),
-		line("DBSIZE", ":0"), load(":1", "0", "a", "0", list(long[:50], long[:50])))
+	exectest.ExpectOnNewSession(t, b, load("-IMPORTAT 0 LIMIT value bytes", "0", "a", "0", exectest.RDBString(long)), load("-IMPORTAT 0 LIMIT value bytes", "0", "a", "0", list("x", long)),
+		exectest.Line("DBSIZE", ":0"), load(":1", "0", "a", "0", list(long[:50], long[:50])))
 }
 
 // An UNFLUSH that would free keys or bytes, but fails, makes no room for the commands after it.
@@ -233,18 +234,18 @@ func TestFailedUnflushMakesNoRoom(t *testing.T) {
 		limits           *atollpb.Limits
 		flushed, written string
 	}{
-		"LIMIT keys":  {&atollpb.Limits{Keys: hard(4)}, "SET a " + strings.Repeat("v", 1000), "MSET a 1 b 2 c 3"},
-		"LIMIT bytes": {&atollpb.Limits{Bytes: hard(1000)}, "MSET a 1 b 2 c 3", "SET a " + strings.Repeat("v", 600)},
+		"LIMIT keys":  {&atollpb.Limits{Keys: exectest.HardLimit(4)}, "SET a " + strings.Repeat("v", 1000), "MSET a 1 b 2 c 3"},
+		"LIMIT bytes": {&atollpb.Limits{Bytes: exectest.HardLimit(1000)}, "MSET a 1 b 2 c 3", "SET a " + strings.Repeat("v", 600)},
 	} {
 		b := commandtest.NewFrozen(t)
 		s := b.Session(t, commandtest.AWriteSecret)
-		bound(t, b, tt.limits)
-		expect(t, b, s, tt.flushed, "+OK", "FLUSHDB", "+OK")
+		exectest.SetLimits(t, b, tt.limits)
+		exectest.Expect(t, b, s, tt.flushed, "+OK", "FLUSHDB", "+OK")
 		unflush := fmt.Sprint("UNFLUSH ", b.Node.Data.Namespace(commandtest.AID).UndoableFlushDBs()[0].Flush)
-		expect(t, b, s, "MULTI", "+OK", unflush, "+QUEUED", "DEL a b c", "+QUEUED", tt.written, "+QUEUED")
+		exectest.Expect(t, b, s, "MULTI", "+OK", unflush, "+QUEUED", "DEL a b c", "+QUEUED", tt.written, "+QUEUED")
 		for range 10 {
-			expect(t, b, s, unflush, "+QUEUED") // fails: the flush is already undone
+			exectest.Expect(t, b, s, unflush, "+QUEUED") // fails: the flush is already undone
 		}
-		expect(t, b, s, "MSET d 4 e "+strings.Repeat("v", 600), "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: "+refusal)
+		exectest.Expect(t, b, s, "MSET d 4 e "+strings.Repeat("v", 600), "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: "+refusal)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -21,13 +22,13 @@ func TestRetriesDoNotProlongThrottling(t *testing.T) {
 			b := commandtest.New(t)
 			now := clock(b)
 			s := b.Session(t, commandtest.AWriteSecret)
-			bound(t, b, &atollpb.Limits{OutBytesPerSecond: hard(100)})
-			expect(t, b, s, "SET k "+strings.Repeat("v", 150), "+OK", "MULTI", "+OK", "GET k", "+QUEUED", "EXEC", "*1", "GET k", "-LIMIT ")
+			exectest.SetLimits(t, b, &atollpb.Limits{OutBytesPerSecond: exectest.HardLimit(100)})
+			exectest.Expect(t, b, s, "SET k "+strings.Repeat("v", 150), "+OK", "MULTI", "+OK", "GET k", "+QUEUED", "EXEC", "*1", "GET k", "-LIMIT ")
 			for range 20 {
-				expect(t, b, s, retry...)
+				exectest.Expect(t, b, s, retry...)
 			}
 			*now = now.Add(time.Second)
-			expect(t, b, s, "GET k", "$150")
+			exectest.Expect(t, b, s, "GET k", "$150")
 		})
 	}
 }

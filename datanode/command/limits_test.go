@@ -12,68 +12,43 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )
 
-// settle installs the next view, in which namespace A has its default record with change applied. Earlier changes are discarded.
-func settle(t testing.TB, b *commandtest.Bench, change func(a *atollpb.Namespace)) {
-	t.Helper()
-	v := b.Node.Views.Current()
-	a := &atollpb.Namespace{Id: commandtest.AID, Name: "a", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Durability: atollpb.Durability_DURABILITY_ASYNC}
-	change(a)
-	b.InstallView(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, Namespaces: []*atollpb.Namespace{a}})
-}
-
-func bound(t testing.TB, b *commandtest.Bench, l *atollpb.Limits) {
-	t.Helper()
-	settle(t, b, func(a *atollpb.Namespace) { a.Limits = l })
-}
-
-func hard(n uint64) *atollpb.Limit { return &atollpb.Limit{Hard: n} }
-
-// expect takes pairs of a command and the expected prefix of its reply, and executes the commands one by one.
-func expect(t *testing.T, b *commandtest.Bench, s *command.Session, pairs ...string) {
-	t.Helper()
-	for i := 0; i < len(pairs); i += 2 {
-		if got := b.Do(t, s, strings.Fields(pairs[i])...); !strings.HasPrefix(got, pairs[i+1]) {
-			t.Errorf("%s: got %.200q, want %q", pairs[i], got, pairs[i+1])
-		}
-	}
-}
-
 func TestReadOnlyNamespace(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
-	expect(t, b, s, "SET k v", "+OK")
-	settle(t, b, func(a *atollpb.Namespace) { a.ReadOnly = true })
-	expect(t, b, s, "SET k w", "-NSREADONLY ", "DEL k", "-NSREADONLY ", "FLUSHALL", "-NSREADONLY ", "GET k", "$1\r\nv", "PING", "+PONG", "DBSIZE", ":1")
-	expect(t, b, other, "SET k w", "+OK")
-	settle(t, b, func(*atollpb.Namespace) {})
-	expect(t, b, s, "SET k w", "+OK")
+	exectest.Expect(t, b, s, "SET k v", "+OK")
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.ReadOnly = true })
+	exectest.Expect(t, b, s, "SET k w", "-NSREADONLY ", "DEL k", "-NSREADONLY ", "FLUSHALL", "-NSREADONLY ", "GET k", "$1\r\nv", "PING", "+PONG", "DBSIZE", ":1")
+	exectest.Expect(t, b, other, "SET k w", "+OK")
+	exectest.ChangeNamespace(t, b, func(*atollpb.Namespace) {})
+	exectest.Expect(t, b, s, "SET k w", "+OK")
 }
 
 func TestSuspendedNamespace(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	settle(t, b, func(a *atollpb.Namespace) { a.Suspended = true })
-	expect(t, b, s, "GET k", "-NOAUTH ")
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Suspended = true })
+	exectest.Expect(t, b, s, "GET k", "-NOAUTH ")
 	if closing, _ := s.Closing(); !closing {
 		t.Error("the session goes on")
 	}
 	fresh := b.Session(t, "")
-	expect(t, b, fresh, "AUTH "+commandtest.AWriteSecret, "-NSSUSPENDED ", "HELLO 3 AUTH a "+commandtest.AReadSecret, "-NSSUSPENDED ",
+	exectest.Expect(t, b, fresh, "AUTH "+commandtest.AWriteSecret, "-NSSUSPENDED ", "HELLO 3 AUTH a "+commandtest.AReadSecret, "-NSSUSPENDED ",
 		"AUTH a wrong", "-WRONGPASS ", "GET k", "-NOAUTH ", "AUTH "+commandtest.BWriteSecret, "+OK")
-	settle(t, b, func(*atollpb.Namespace) {})
-	expect(t, b, fresh, "AUTH "+commandtest.AWriteSecret, "+OK")
+	exectest.ChangeNamespace(t, b, func(*atollpb.Namespace) {})
+	exectest.Expect(t, b, fresh, "AUTH "+commandtest.AWriteSecret, "+OK")
 }
 
 func TestLimitOfKeysLetsFreeingCommandsPass(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "HSET h f v g w", ":2", "ZADD z 1 a 2 b 3 c 4 d 5 e", ":5", "MSET a 1 b 2 c 3 d 4", "+OK", "SELECT 3", "+OK", "SET x 1", "+OK", "SELECT 0", "+OK")
-	bound(t, b, &atollpb.Limits{Keys: hard(3)})
-	expect(t, b, s, "SET n v", "-LIMIT keys:", "HSET n f x", "-LIMIT keys:", "ZADD n 1 n", "-LIMIT keys:", "COPY a n", "-LIMIT keys:", "COPY a b DB 2", "-LIMIT keys:", "COPY a b", ":0", "COPY a x DB 3", ":0", "COPY a x DB 3 REPLACE", ":1", "COPY none n", ":0", "MSET a 1 n 1", "-LIMIT keys:",
+	exectest.Expect(t, b, s, "HSET h f v g w", ":2", "ZADD z 1 a 2 b 3 c 4 d 5 e", ":5", "MSET a 1 b 2 c 3 d 4", "+OK", "SELECT 3", "+OK", "SET x 1", "+OK", "SELECT 0", "+OK")
+	exectest.SetLimits(t, b, &atollpb.Limits{Keys: exectest.HardLimit(3)})
+	exectest.Expect(t, b, s, "SET n v", "-LIMIT keys:", "HSET n f x", "-LIMIT keys:", "ZADD n 1 n", "-LIMIT keys:", "COPY a n", "-LIMIT keys:", "COPY a b DB 2", "-LIMIT keys:", "COPY a b", ":0", "COPY a x DB 3", ":0", "COPY a x DB 3 REPLACE", ":1", "COPY none n", ":0", "MSET a 1 n 1", "-LIMIT keys:",
 		"HSET h f x", ":0", "ZADD z 1 n", ":1", "INCR a", ":2", "INCRBY a -1", ":1", "ZREM z n", ":1", // these add no key
 		"HDEL h g", ":1", "ZREM z a", ":1", "ZPOPMIN z", "*2", "ZPOPMAX z", "*2", "ZREMRANGEBYRANK z 0 0", ":1", "EXPIRE h 1000", ":1", "PERSIST h", ":1",
 		"RPUSH l 1", "-LIMIT keys:", "LMOVE none l LEFT LEFT", "-LIMIT keys:", "RENAME a e", "+OK", "GETDEL e", "$1\r\n1", "DEL b", ":1", "UNLINK c", ":1", "GET d", "$1\r\n4", "SET e 5", "-LIMIT keys:",
@@ -91,7 +66,7 @@ func TestLimitOfKeysLetsFreeingCommandsPass(t *testing.T) {
 func TestLimitOfBytes(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{Bytes: hard(10_000)})
+	exectest.SetLimits(t, b, &atollpb.Limits{Bytes: exectest.HardLimit(10_000)})
 	value := strings.Repeat("v", 1000)
 	var lines [][]string
 	for range 40 { // overwrites of one key count once
@@ -107,7 +82,7 @@ func TestLimitOfBytes(t *testing.T) {
 	if n := b.Node.Data.Usage(commandtest.AID).Bytes; n > 10_000 {
 		t.Errorf("%d bytes are there", n)
 	}
-	expect(t, b, s, "APPEND key1 "+value, "-LIMIT bytes:", "HSET h f "+value, "-LIMIT bytes:", "DEL key1", ":1", "APPEND key2 "+value[:500], ":1500")
+	exectest.Expect(t, b, s, "APPEND key1 "+value, "-LIMIT bytes:", "HSET h f "+value, "-LIMIT bytes:", "DEL key1", ":1", "APPEND key2 "+value[:500], ":1500")
 }
 
 // Bytes that a command generates, and that the client didn't send, count for the later commands of the same batch.
@@ -115,11 +90,11 @@ func TestLimitOfBytesCountsWhatIsMade(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	const most, large = 31_000, 15_000
-	bound(t, b, &atollpb.Limits{Bytes: hard(most)})
-	expect(t, b, s, "SETRANGE from "+fmt.Sprint(large-1)+" x", ":15000", "SETRANGE huge 16000 x", "-LIMIT bytes:", "SETRANGE huge 536870912 x", "-ERR string exceeds maximum",
+	exectest.SetLimits(t, b, &atollpb.Limits{Bytes: exectest.HardLimit(most)})
+	exectest.Expect(t, b, s, "SETRANGE from "+fmt.Sprint(large-1)+" x", ":15000", "SETRANGE huge 16000 x", "-LIMIT bytes:", "SETRANGE huge 536870912 x", "-ERR string exceeds maximum",
 		"SETRANGE from 10000 yy", ":15000", "SETRANGE from 60000 x", ":60001", "DEL from", ":1", "SETRANGE from "+fmt.Sprint(large-1)+" x", ":15000")
 	// Only the written parts of a sparse string count.
-	expect(t, b, s, "SETBIT sparse 4294967295 1", ":0", "STRLEN sparse", ":536870912", "DEL sparse", ":1")
+	exectest.Expect(t, b, s, "SETBIT sparse 4294967295 1", ":0", "STRLEN sparse", ":536870912", "DEL sparse", ":1")
 	if got := b.Do(t, s, "SETRANGE", "huge", "200000", ""); got != ":0\r\n" {
 		t.Errorf("an empty value pads: %q", got)
 	}
@@ -136,7 +111,7 @@ func TestLimitOfBytesCountsWhatIsMade(t *testing.T) {
 		if n := b.Node.Data.Usage(commandtest.AID).Bytes; n > most {
 			t.Errorf("after 20 %s there are %d bytes of %d", lines[0][0], n, most)
 		}
-		expect(t, b, s, "DEL copy0 padded0", ":")
+		exectest.Expect(t, b, s, "DEL copy0 padded0", ":")
 	}
 }
 
@@ -145,7 +120,7 @@ func TestLimitOfBytesCountsSpreadMembers(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	const most, large = 100_000, 10_000
-	bound(t, b, &atollpb.Limits{Bytes: hard(most)})
+	exectest.SetLimits(t, b, &atollpb.Limits{Bytes: exectest.HardLimit(most)})
 	var lines [][]string
 	for i := range 20 {
 		lines = append(lines, []string{"ZADD", "z", "1", fmt.Sprint(i, strings.Repeat("m", large))})
@@ -167,22 +142,22 @@ func TestLimitOfKeysCountsBatchesInFlight(t *testing.T) {
 	}
 	b := commandtest.NewWith(t, append(slices.Clone(command.All()), slow), command.Limits{})
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{Keys: hard(1)})
+	exectest.SetLimits(t, b, &atollpb.Limits{Keys: exectest.HardLimit(1)})
 	var all sync.WaitGroup
 	all.Go(func() { b.Do(t, s, "SLOW", "one") })
 	<-begun
-	expect(t, b, other, "SET two v", "-LIMIT keys:")
+	exectest.Expect(t, b, other, "SET two v", "-LIMIT keys:")
 	close(end)
 	all.Wait()
-	expect(t, b, other, "SET two v", "+OK")
+	exectest.Expect(t, b, other, "SET two v", "+OK")
 }
 
 // Concurrent batches never exceed a limit together.
 func TestLimitsOvershootNothing(t *testing.T) {
 	const most, writers, each, mostBytes = 2000, 8, 1000, 60_000
-	for _, limits := range []*atollpb.Limits{{Keys: hard(most)}, {Bytes: hard(mostBytes)}} {
+	for _, limits := range []*atollpb.Limits{{Keys: exectest.HardLimit(most)}, {Bytes: exectest.HardLimit(mostBytes)}} {
 		b := commandtest.New(t)
-		bound(t, b, limits)
+		exectest.SetLimits(t, b, limits)
 		var all sync.WaitGroup
 		for w := range writers {
 			s := b.Session(t, commandtest.AWriteSecret)
@@ -234,44 +209,44 @@ func TestRates(t *testing.T) {
 		}
 		return ok
 	}
-	bound(t, b, &atollpb.Limits{CommandsPerSecond: hard(10)})
+	exectest.SetLimits(t, b, &atollpb.Limits{CommandsPerSecond: exectest.HardLimit(10)})
 	for range 3 {
 		if n := count("GET k", 30); n != 10 {
 			t.Errorf("%d of 10 commands were executed", n)
 		}
-		expect(t, b, s, "GET k", "-LIMIT commands per second:", "INFO server", "-LIMIT commands per second:", "PING", "+PONG", "ECHO x", "$1", "SELECT 1", "+OK", "CLIENT ID", ":")
+		exectest.Expect(t, b, s, "GET k", "-LIMIT commands per second:", "INFO server", "-LIMIT commands per second:", "PING", "+PONG", "ECHO x", "$1", "SELECT 1", "+OK", "CLIENT ID", ":")
 		*now = now.Add(500 * time.Millisecond)
 		if n := count("GET k", 30); n != 5 {
 			t.Errorf("%d of 5 commands were executed half a second later", n)
 		}
 		*now = now.Add(time.Minute)
 	}
-	expect(t, b, other, "GET k", "$-1")
+	exectest.Expect(t, b, other, "GET k", "$-1")
 	large := "ECHO " + strings.Repeat("v", 1100)
-	bound(t, b, &atollpb.Limits{InBytesPerSecond: hard(1200)})
-	expect(t, b, s, large, "$1100", large, "-LIMIT request bytes per second:", "ECHO x", "$1", "AUTH "+strings.Repeat("v", 1100), "-WRONGPASS ")
+	exectest.SetLimits(t, b, &atollpb.Limits{InBytesPerSecond: exectest.HardLimit(1200)})
+	exectest.Expect(t, b, s, large, "$1100", large, "-LIMIT request bytes per second:", "ECHO x", "$1", "AUTH "+strings.Repeat("v", 1100), "-WRONGPASS ")
 	*now = now.Add(time.Minute)
-	bound(t, b, &atollpb.Limits{OutBytesPerSecond: hard(1000)})
-	expect(t, b, s, large, "$1100", large, "-LIMIT reply bytes per second:", "ECHO x", "$1")
+	exectest.SetLimits(t, b, &atollpb.Limits{OutBytesPerSecond: exectest.HardLimit(1000)})
+	exectest.Expect(t, b, s, large, "$1100", large, "-LIMIT reply bytes per second:", "ECHO x", "$1")
 	*now = now.Add(time.Minute)
-	bound(t, b, &atollpb.Limits{InBytesPerSecond: hard(100)})
+	exectest.SetLimits(t, b, &atollpb.Limits{InBytesPerSecond: exectest.HardLimit(100)})
 	*now = now.Add(time.Minute)
-	expect(t, b, s, "SET k "+strings.Repeat("v", 40), "+OK", "SET k "+strings.Repeat("v", 40), "+OK", "SET k "+strings.Repeat("v", 40), "-LIMIT request bytes per second:")
+	exectest.Expect(t, b, s, "SET k "+strings.Repeat("v", 40), "+OK", "SET k "+strings.Repeat("v", 40), "+OK", "SET k "+strings.Repeat("v", 40), "-LIMIT request bytes per second:")
 	*now = now.Add(time.Minute)
 	// A request larger than one second's rate passes, and leaves a debt.
-	expect(t, b, s, "SET k "+strings.Repeat("v", 400), "+OK", "GET k", "-LIMIT request bytes per second:")
+	exectest.Expect(t, b, s, "SET k "+strings.Repeat("v", 400), "+OK", "GET k", "-LIMIT request bytes per second:")
 	*now = now.Add(3 * time.Second)
-	expect(t, b, s, "GET k", "-LIMIT request bytes per second:")
+	exectest.Expect(t, b, s, "GET k", "-LIMIT request bytes per second:")
 	*now = now.Add(time.Second)
-	expect(t, b, s, "GET k", "$400")
-	bound(t, b, &atollpb.Limits{OutBytesPerSecond: hard(200)})
-	expect(t, b, s, "GET k", "$400", "GET k", "-LIMIT reply bytes per second:")
+	exectest.Expect(t, b, s, "GET k", "$400")
+	exectest.SetLimits(t, b, &atollpb.Limits{OutBytesPerSecond: exectest.HardLimit(200)})
+	exectest.Expect(t, b, s, "GET k", "$400", "GET k", "-LIMIT reply bytes per second:")
 	*now = now.Add(900 * time.Millisecond)
-	expect(t, b, s, "GET k", "-LIMIT reply bytes per second:")
+	exectest.Expect(t, b, s, "GET k", "-LIMIT reply bytes per second:")
 	*now = now.Add(700 * time.Millisecond)
-	expect(t, b, s, "GET k", "$400")
-	bound(t, b, nil)
-	expect(t, b, s, "GET k", "$400", "GET k", "$400")
+	exectest.Expect(t, b, s, "GET k", "$400")
+	exectest.SetLimits(t, b, nil)
+	exectest.Expect(t, b, s, "GET k", "$400", "GET k", "$400")
 }
 
 // Commands that are exempt from the rate limits have small replies, however many connections there are and however long their names.
@@ -282,19 +257,19 @@ func TestRateExemptRepliesAreSmall(t *testing.T) {
 	for range 20 {
 		b.Do(t, b.Session(t, commandtest.AWriteSecret), "CLIENT", "SETNAME", long)
 	}
-	bound(t, b, &atollpb.Limits{CommandsPerSecond: hard(1)})
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "GET k", "$-1", "CLIENT LIST", "-LIMIT ", "CLIENT KILL ID 1", "-LIMIT ", "CLIENT UNBLOCK 1", "-LIMIT ",
+	exectest.SetLimits(t, b, &atollpb.Limits{CommandsPerSecond: exectest.HardLimit(1)})
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "GET k", "$-1", "CLIENT LIST", "-LIMIT ", "CLIENT KILL ID 1", "-LIMIT ", "CLIENT UNBLOCK 1", "-LIMIT ",
 		"HELLO 3 AUTH a "+commandtest.AWriteSecret+" SETNAME c", "%7", "CLIENT SETINFO lib-name x", "+OK", "CLIENT SETNAME x", "+OK", "CLIENT ID", ":", "SELECT 1", "+OK", "PING", "+PONG")
 	rng, free := rand.New(rand.NewPCG(1, 1)), 0
-	for _, l := range leaves() {
+	for _, l := range exectest.Leaves() {
 		switch {
-		case l.spec.Group != "connection" && l.words[0] != "client":
+		case l.Spec.Group != "connection" && l.Words[0] != "client":
 			continue
-		case l.words[0] == "auth", l.words[0] == "hello", l.String() == "client pause":
+		case l.Words[0] == "auth", l.Words[0] == "hello", l.String() == "client pause":
 			// Failed logins are delayed, and a pause never ends on the frozen clock.
 			continue
 		}
-		for _, line := range l.lines(t, rng) {
+		for _, line := range l.Lines(t, rng) {
 			s := b.Session(t, commandtest.AWriteSecret)
 			b.Do(t, s, "CLIENT", "SETNAME", long[:1000])
 			got := b.Do(t, s, line...)
@@ -314,16 +289,16 @@ func TestRateExemptRepliesAreSmall(t *testing.T) {
 
 // After the clock is set back, a client is refused for no longer than the maximum debt.
 func TestRatesAfterTheClockWasSetBack(t *testing.T) {
-	for _, limits := range []*atollpb.Limits{{CommandsPerSecond: hard(1)}, {InBytesPerSecond: hard(30)}, {OutBytesPerSecond: hard(1)}} {
+	for _, limits := range []*atollpb.Limits{{CommandsPerSecond: exectest.HardLimit(1)}, {InBytesPerSecond: exectest.HardLimit(30)}, {OutBytesPerSecond: exectest.HardLimit(1)}} {
 		b := commandtest.New(t)
 		now := clock(b)
 		s := b.Session(t, commandtest.AWriteSecret)
-		bound(t, b, limits)
-		expect(t, b, s, "GET k", "$-1")
+		exectest.SetLimits(t, b, limits)
+		exectest.Expect(t, b, s, "GET k", "$-1")
 		*now = now.Add(-time.Hour)
-		expect(t, b, s, "GET k", "-LIMIT ", "INFO", "-LIMIT ")
+		exectest.Expect(t, b, s, "GET k", "-LIMIT ", "INFO", "-LIMIT ")
 		*now = now.Add(time.Minute)
-		expect(t, b, s, "GET k", "$-1")
+		exectest.Expect(t, b, s, "GET k", "$-1")
 	}
 }
 
@@ -333,39 +308,39 @@ func TestLimitOfValues(t *testing.T) {
 	b.Do(t, s, "SET", "long", strings.Repeat("v", 3000))
 	_, packed, _ := strings.Cut(b.Do(t, s, "DUMP", "long"), "\r\n")
 	b.Do(t, s, "SET", "long", "short")
-	bound(t, b, &atollpb.Limits{ValueBytes: hard(100)})
+	exectest.SetLimits(t, b, &atollpb.Limits{ValueBytes: exectest.HardLimit(100)})
 	if got := b.Do(t, s, "RESTORE", "long", "0", strings.TrimSuffix(packed, "\r\n"), "REPLACE"); len(packed) > 100 || !strings.HasPrefix(got, "-LIMIT value bytes:") {
 		t.Errorf("RESTORE of %d bytes answered %q", len(packed), got)
 	}
-	expect(t, b, s, "GET long", "$5\r\nshort")
-	expect(t, b, s, "SET k "+strings.Repeat("v", 100), "+OK", "SET k "+strings.Repeat("v", 101), "-LIMIT value bytes:", "HSET h f "+strings.Repeat("v", 101), "-LIMIT value bytes:",
+	exectest.Expect(t, b, s, "GET long", "$5\r\nshort")
+	exectest.Expect(t, b, s, "SET k "+strings.Repeat("v", 100), "+OK", "SET k "+strings.Repeat("v", 101), "-LIMIT value bytes:", "HSET h f "+strings.Repeat("v", 101), "-LIMIT value bytes:",
 		"GET "+strings.Repeat("k", 200), "$-1")
 
 	// The limit also applies to commands that lengthen a string.
-	expect(t, b, s, "APPEND k v", "-LIMIT value bytes:", "APPEND new v", ":1", "SETRANGE k 100 v", "-LIMIT value bytes:", "SETRANGE k 99 w", ":100",
+	exectest.Expect(t, b, s, "APPEND k v", "-LIMIT value bytes:", "APPEND new v", ":1", "SETRANGE k 100 v", "-LIMIT value bytes:", "SETRANGE k 99 w", ":100",
 		"SETBIT k 800 1", "-LIMIT value bytes:", "SETBIT k 799 1", ":1", "BITFIELD k SET u8 #100 1", "-LIMIT value bytes:", "BITFIELD k GET u8 #100 SET u8 #99 1", "*2",
 		"SETRANGE k 536870912 v", "-ERR string exceeds")
 
 	// Deletes work however long the names are. So does a write that doesn't lengthen a string that is already over the limit.
-	bound(t, b, &atollpb.Limits{ValueBytes: hard(10)})
+	exectest.SetLimits(t, b, &atollpb.Limits{ValueBytes: exectest.HardLimit(10)})
 	long := strings.Repeat("n", 50)
-	expect(t, b, s, "SETRANGE k 50 v", ":100", "APPEND k v", "-LIMIT value bytes:", "DEL "+long, ":0", "HDEL k2 "+long, ":0", "SREM k2 "+long, ":0", "EXPIRE "+long+" 1", ":0",
+	exectest.Expect(t, b, s, "SETRANGE k 50 v", ":100", "APPEND k v", "-LIMIT value bytes:", "DEL "+long, ":0", "HDEL k2 "+long, ":0", "SREM k2 "+long, ":0", "EXPIRE "+long+" 1", ":0",
 		"HSET h "+long+" v", "-LIMIT value bytes:")
 }
 
 func TestLimitOfConnections(t *testing.T) {
 	b := commandtest.New(t)
 	first := b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{Connections: hard(2)})
+	exectest.SetLimits(t, b, &atollpb.Limits{Connections: exectest.HardLimit(2)})
 	second, third := b.Session(t, commandtest.AReadSecret), b.Session(t, "")
-	expect(t, b, third, "AUTH "+commandtest.AWriteSecret, "-LIMIT connections:", "HELLO 3 AUTH default "+commandtest.AWriteSecret, "-LIMIT connections:",
+	exectest.Expect(t, b, third, "AUTH "+commandtest.AWriteSecret, "-LIMIT connections:", "HELLO 3 AUTH default "+commandtest.AWriteSecret, "-LIMIT connections:",
 		"AUTH "+commandtest.BWriteSecret, "+OK", "AUTH "+commandtest.AWriteSecret, "-LIMIT connections:", "SET k v", "+OK")
-	expect(t, b, first, "GET k", "$-1", "AUTH "+commandtest.AReadSecret, "+OK", "AUTH "+commandtest.AWriteSecret, "+OK")
-	expect(t, b, second, "AUTH "+commandtest.BWriteSecret, "+OK")
-	expect(t, b, third, "AUTH "+commandtest.AWriteSecret, "+OK", "RESET", "+RESET")
-	expect(t, b, second, "AUTH "+commandtest.AWriteSecret, "+OK")
+	exectest.Expect(t, b, first, "GET k", "$-1", "AUTH "+commandtest.AReadSecret, "+OK", "AUTH "+commandtest.AWriteSecret, "+OK")
+	exectest.Expect(t, b, second, "AUTH "+commandtest.BWriteSecret, "+OK")
+	exectest.Expect(t, b, third, "AUTH "+commandtest.AWriteSecret, "+OK", "RESET", "+RESET")
+	exectest.Expect(t, b, second, "AUTH "+commandtest.AWriteSecret, "+OK")
 	b.Registry.Remove(first)
-	expect(t, b, third, "AUTH "+commandtest.AWriteSecret, "+OK", "INFO namespace", "$")
+	exectest.Expect(t, b, third, "AUTH "+commandtest.AWriteSecret, "+OK", "INFO namespace", "$")
 	if got := b.Do(t, third, "INFO", "namespace"); !strings.Contains(got, "namespace_connections:2\r\n") || !strings.Contains(got, "namespace_limit_connections:2\r\n") {
 		t.Errorf("INFO: %s", got)
 	}
@@ -388,7 +363,7 @@ func TestLimitOfConnectionsWhileTokensChange(t *testing.T) {
 			}
 		})
 	}
-	bound(t, b, &atollpb.Limits{Connections: hard(most)})
+	exectest.SetLimits(t, b, &atollpb.Limits{Connections: exectest.HardLimit(most)})
 	for range 2 {
 		s := b.Session(t, "")
 		all.Go(func() {
@@ -405,11 +380,11 @@ func TestLimitOfConnectionsWhileTokensChange(t *testing.T) {
 }
 
 func TestLimitsOfForwardedWrites(t *testing.T) {
-	primary, replica, _ := pair(t)
+	primary, replica, _ := exectest.NewForwardingPair(t)
 	now := clock(replica)
 	s := replica.Session(t, commandtest.AWriteSecret)
 	for _, b := range []*commandtest.Bench{primary, replica} {
-		bound(t, b, &atollpb.Limits{Keys: hard(3), CommandsPerSecond: hard(5), ValueBytes: hard(10)})
+		exectest.SetLimits(t, b, &atollpb.Limits{Keys: exectest.HardLimit(3), CommandsPerSecond: exectest.HardLimit(5), ValueBytes: exectest.HardLimit(10)})
 	}
 	got := replica.Pipeline(t, s, []string{"SET", "1", "v"}, []string{"SET", "2", "v"}, []string{"SET", "2", strings.Repeat("v", 11)}, []string{"SET", "3", "v"}, []string{"SET", "4", "v"},
 		[]string{"DEL", "1"}, []string{"DEL", "2"})
@@ -422,15 +397,15 @@ func TestLimitsOfForwardedWrites(t *testing.T) {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	*now = now.Add(time.Minute)
-	expect(t, replica, s, "SET 4 v", "+OK")
+	exectest.Expect(t, replica, s, "SET 4 v", "+OK")
 }
 
 func TestStaleViewTakesNoNewSessions(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{ViewStaleMax: time.Minute})
 	s, fresh := b.Session(t, commandtest.AWriteSecret), b.Session(t, "")
 	b.Node.ViewAge = 2 * time.Minute
-	expect(t, b, s, "SET k v", "+OK", "AUTH "+commandtest.AReadSecret, "-STALEVIEW ")
-	expect(t, b, fresh, "AUTH "+commandtest.AWriteSecret, "-STALEVIEW ", "GET k", "-NOAUTH ")
+	exectest.Expect(t, b, s, "SET k v", "+OK", "AUTH "+commandtest.AReadSecret, "-STALEVIEW ")
+	exectest.Expect(t, b, fresh, "AUTH "+commandtest.AWriteSecret, "-STALEVIEW ", "GET k", "-NOAUTH ")
 	ended := 0
 	open := b.Registry.Open(command.Peer{Remote: "192.0.2.1:1"}, 0, time.Now(), func() { ended++ })
 	t.Cleanup(func() { b.Registry.Remove(open) })
@@ -439,7 +414,7 @@ func TestStaleViewTakesNoNewSessions(t *testing.T) {
 		t.Error("a session without a token was ended")
 	}
 	b.Node.ViewAge = 0
-	expect(t, b, open, "AUTH "+commandtest.AReadSecret, "+OK")
+	exectest.Expect(t, b, open, "AUTH "+commandtest.AReadSecret, "+OK")
 	if b.Executor.CloseSessionsIfViewStale(); ended != 0 {
 		t.Error("a session was ended by a fresh view")
 	}
@@ -448,7 +423,7 @@ func TestStaleViewTakesNoNewSessions(t *testing.T) {
 		t.Error("a session whose token may be revoked goes on")
 	}
 	b.Node.ViewAge = time.Minute
-	expect(t, b, fresh, "AUTH "+commandtest.AWriteSecret, "+OK", "GET k", "$1")
+	exectest.Expect(t, b, fresh, "AUTH "+commandtest.AWriteSecret, "+OK", "GET k", "$1")
 }
 
 // A command that is read after a revocation was installed isn't executed under the earlier view.
@@ -466,7 +441,7 @@ func TestBatcherRequiresNewestView(t *testing.T) {
 	}
 	j.Execute(new(command.BatchScratch), nil, func(command.BatchResult) {})
 	j.End()
-	expect(t, b, s, "SET k v", "-NOAUTH ")
+	exectest.Expect(t, b, s, "SET k v", "-NOAUTH ")
 }
 
 // A revoked session that can't join a shared batch is retried alone under the same view, and must be refused there too.
@@ -486,8 +461,8 @@ func TestRevokedIsRefusedAgain(t *testing.T) {
 	}
 	j.Execute(new(command.BatchScratch), nil, func(command.BatchResult) {})
 	j.End()
-	expect(t, b, s, "SET k v", "-NOAUTH ")
-	expect(t, b, b.Session(t, commandtest.AReadSecret), "GET k", "$-1")
+	exectest.Expect(t, b, s, "SET k v", "-NOAUTH ")
+	exectest.Expect(t, b, b.Session(t, commandtest.AReadSecret), "GET k", "$-1")
 }
 
 // A session may authenticate against a view that has just been replaced, after the check for revoked sessions has run. It must still be
@@ -539,7 +514,7 @@ func TestTokenExpiresInAPipeline(t *testing.T) {
 	if closing, _ := s.Closing(); !strings.HasPrefix(got, "+OK\r\n+OK\r\n+OK\r\n-NOAUTH ") || !closing {
 		t.Errorf("answered %q, closing: %v", got, closing)
 	}
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "GET k", "$1\r\nv")
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "GET k", "$1\r\nv")
 }
 
 func TestRevokedSessionsEnd(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"golang.org/x/sys/unix"
 )
@@ -91,7 +92,7 @@ func (f *loopFixture) measure(t *testing.T, size int) (times []loopTime) {
 			c := newMeasuredClient(t, b, expandRequest(request, size))
 			before := lastIndex(b)
 			best.spent = min(best.spent, timeIteration(t, batcher, c))
-			best.reply = c.take()
+			best.reply = c.Take()
 			b.Executor.BeginClose(c.Session)
 			if lastIndex(b) != before {
 				b.Do(t, s, "COPY", "same", "k", "REPLACE")
@@ -107,16 +108,16 @@ func (f *loopFixture) measure(t *testing.T, size int) (times []loopTime) {
 }
 
 // newMeasuredClient returns a client that is about to send the request. Its script, if any, is already compiled.
-func newMeasuredClient(t *testing.T, b *commandtest.Bench, request string) *loopClient {
+func newMeasuredClient(t *testing.T, b *commandtest.Bench, request string) *exectest.LoopClient {
 	c := newLoopClient(t, b, commandtest.AWriteSecret, request)
-	cmd := &c.pending[0]
+	cmd := &c.Pending[0]
 	if source, ok := strings.CutPrefix(request, "EVAL "); ok {
 		b.Do(t, c.Session, "SCRIPT", "LOAD", source)
 		cmd.Args = [][]byte{[]byte("EVAL"), []byte(source), []byte("1"), []byte("k")}
 	}
 	if strings.HasSuffix(request, "$dump") {
 		dumper := newLoopClient(t, b, commandtest.AWriteSecret, "DUMP k")
-		_, dump, _ := strings.Cut(dumper.finishAlone(t, b), "\r\n")
+		_, dump, _ := strings.Cut(dumper.FinishAlone(t, b), "\r\n")
 		cmd.Args[len(cmd.Args)-1] = []byte(strings.TrimSuffix(dump, "\r\n"))
 	}
 	if strings.HasSuffix(request, "$compressed") {
@@ -124,17 +125,17 @@ func newMeasuredClient(t *testing.T, b *commandtest.Bench, request string) *loop
 	}
 	cmd.Raw = slices.Concat(cmd.Args...)
 	if len(cmd.Raw) > 64<<10 { // Only small requests are of interest, since the budget grows with the arguments.
-		c.pending = nil
+		c.Pending = nil
 	}
 	c.Out.Reset(0)
 	return c
 }
 
-func timeIteration(t *testing.T, batcher *command.Batcher, c *loopClient) time.Duration {
+func timeIteration(t *testing.T, batcher *command.Batcher, c *exectest.LoopClient) time.Duration {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	before := threadTime(t)
-	iterate(t, batcher, c)
+	exectest.Iterate(t, batcher, c)
 	return threadTime(t) - before
 }
 

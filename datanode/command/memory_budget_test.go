@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -17,7 +18,7 @@ import (
 func TestBudgetRefuses(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	b := commandtest.NewWith(t, command.All(), command.Limits{BudgetBytes: 4 << 20})
-	settle(t, b, func(a *atollpb.Namespace) { a.NotifyEvents = "Km" })
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.NotifyEvents = "Km" })
 	s := b.Session(t, commandtest.AWriteSecret)
 	large := strings.Repeat("x", 100<<10)
 	for i := range 40 {
@@ -26,7 +27,7 @@ func TestBudgetRefuses(t *testing.T) {
 		b.Do(t, s, "GEOADD", "geo", "1", "1", member)
 	}
 	b.Do(t, s, "ZADD", "zset", "1", large)
-	expect(t, b, s, "SADD one m", ":1")
+	exectest.Expect(t, b, s, "SADD one m", ":1")
 	repeat := func(n int, words ...string) []string { return slices.Repeat(words, n) }
 	var names []string
 	for i := range 10_000 {
@@ -51,7 +52,7 @@ func TestBudgetRefuses(t *testing.T) {
 		if got := b.Do(t, s, words...); !strings.HasPrefix(got, "-LIMIT memory: the namespace's commands would use more than the 3145728 bytes") {
 			t.Errorf("%s: %.100q", name, got)
 		}
-		expect(t, b, s, "UNWATCH", "+OK", "SCRIPT FLUSH", "+OK", "DEL new", ":0", "SCARD one", ":1")
+		exectest.Expect(t, b, s, "UNWATCH", "+OK", "SCRIPT FLUSH", "+OK", "DEL new", ":0", "SCARD one", ":1")
 		if used := b.Executor.Budget().Used(); used != 0 {
 			t.Fatalf("%s: %d bytes stay charged", name, used)
 		}
@@ -81,16 +82,16 @@ func TestOversizedReplyWritesNothing(t *testing.T) {
 		if got := b.Pipeline(t, small, lines...); !strings.HasPrefix(got, test.want) {
 			t.Errorf("%s: %.200q", test.lines, got)
 		}
-		expect(t, b, s, "STRLEN large", ":2048", "EXISTS new", ":0")
+		exectest.Expect(t, b, s, "STRLEN large", ":2048", "EXISTS new", ":0")
 	}
-	expect(t, b, s, "GET before", "$1\r\n1\r\n")
+	exectest.Expect(t, b, s, "GET before", "$1\r\n1\r\n")
 }
 
 // Messages that wait for replicas are bounded for each namespace, and charged to it.
 func TestWaitingMessagesAreCharged(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	b := commandtest.New(t)
-	settle(t, b, func(a *atollpb.Namespace) {
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) {
 		a.Durability, a.NotifyEvents = atollpb.Durability_DURABILITY_REPLICATED, "EA"
 	})
 	b.Node.Data.SetCommitWaiter(new(behind))
@@ -121,8 +122,8 @@ func TestWaiterWithoutBudget(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := commandtest.NewWith(t, command.All(), command.Limits{BudgetBytes: 4 << 20})
-			w, s := &waiters{t: t, b: b}, b.Session(t, commandtest.AWriteSecret)
-			w.wait(commandtest.AWriteSecret, "BLPOP k 0")
+			w, s := &exectest.Waiters{T: t, Bench: b}, b.Session(t, commandtest.AWriteSecret)
+			w.Wait(commandtest.AWriteSecret, "BLPOP k 0")
 			const taken = 3<<20 - 200<<10 // the rest of the share has room for the rows, but not for the reply's buffer
 			if err := s.MemoryAccount().Charge(taken); err != nil {
 				t.Fatal(err)
@@ -130,10 +131,10 @@ func TestWaiterWithoutBudget(t *testing.T) {
 			if got := b.Pipeline(t, s, push...); !strings.HasSuffix(got, ":1\r\n") || strings.Contains(got, ":2") {
 				t.Errorf("the writer got %q", got)
 			}
-			if got := <-w.replies[0]; got != keyed("k", element) {
+			if got := <-w.Replies[0]; got != keyed("k", element) {
 				t.Errorf("the waiting client got %.200q", got)
 			}
-			expect(t, b, s, "EXISTS k", ":0")
+			exectest.Expect(t, b, s, "EXISTS k", ":0")
 			if used := s.MemoryAccount().Used(); used != taken {
 				t.Errorf("%d bytes stay charged", used-taken)
 			}

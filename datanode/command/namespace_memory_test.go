@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -25,9 +26,9 @@ func heapBytes() (live, allocated int) {
 func (u *uses) writeOnceInEach(first, last int) {
 	s := u.b.Session(u.t, commandtest.BWriteSecret)
 	for i := first; i < last; i++ {
-		expect(u.t, u.b, s, fmt.Sprint("AUTH secret", i), "+OK", "SET k v", "+OK")
+		exectest.Expect(u.t, u.b, s, fmt.Sprint("AUTH secret", i), "+OK", "SET k v", "+OK")
 	}
-	expect(u.t, u.b, s, "AUTH "+commandtest.BWriteSecret, "+OK")
+	exectest.Expect(u.t, u.b, s, "AUTH "+commandtest.BWriteSecret, "+OK")
 }
 
 // nextReport takes a report one second after the previous one.
@@ -110,7 +111,7 @@ func testNamespacesArePackedBeforeTheirFinalReport(t *testing.T) {
 		}
 	}
 	// Namespace A is packed too, although its last report has a warning.
-	bound(t, u.b, &atollpb.Limits{CommandsPerSecond: &atollpb.Limit{Soft: 1}})
+	exectest.SetLimits(t, u.b, &atollpb.Limits{CommandsPerSecond: &atollpb.Limit{Soft: 1}})
 	report()
 	u.visit("SET k v", "+OK", "SET k v", "+OK")
 	report()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -34,7 +35,7 @@ func (u *uses) rest(want string) {
 func (u *uses) visit(steps ...string) {
 	u.t.Helper()
 	s := u.b.Session(u.t, commandtest.AWriteSecret)
-	expect(u.t, u.b, s, steps...)
+	exectest.Expect(u.t, u.b, s, steps...)
 	u.b.Registry.Remove(s)
 }
 
@@ -67,7 +68,7 @@ func TestIdleNamespaceKeepsWhatClientsSee(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			u := newCrowdedUses(t)
 			if c.settings != nil {
-				settle(t, u.b, c.settings)
+				exectest.ChangeNamespace(t, u.b, c.settings)
 			}
 			u.visit(c.before...)
 			u.rest(c.stage)
@@ -95,7 +96,7 @@ func TestPackingChangesNoFigure(t *testing.T) {
 	for _, labels := range []int{0, 1, 10} {
 		u := newCrowdedUses(t)
 		b := u.b
-		bound(t, b, &atollpb.Limits{Keys: &atollpb.Limit{Hard: 2}})
+		exectest.SetLimits(t, b, &atollpb.Limits{Keys: &atollpb.Limit{Hard: 2}})
 		u.visit("MSET a 1 b 2", "+OK", "SET c 3", "-LIMIT keys", "GET a", "$1", "SINTER a b", "-WRONGTYPE", "GET x", "$-1")
 		registry := scraped(b, labels)
 		before := namespaceSeries(t, registry)
@@ -128,14 +129,14 @@ func TestPackedNamespaceFollowsItsRecord(t *testing.T) {
 	u := newCrowdedUses(t)
 	u.visit("MSET a 1 b 2", "+OK", "SCRIPT LOAD return(7)", "$40")
 	u.rest("packed")
-	bound(t, u.b, &atollpb.Limits{Keys: &atollpb.Limit{Soft: 1}})
+	exectest.SetLimits(t, u.b, &atollpb.Limits{Keys: &atollpb.Limit{Soft: 1}})
 	u.rest("inactive")
 	if a := u.spaces[commandtest.AID]; len(a.GetOverSoft()) != 1 {
 		t.Errorf("over a soft limit, the report has %v", a)
 	}
 	u.visit("DEL a", ":1")
 	u.rest("packed")
-	settle(t, u.b, func(a *atollpb.Namespace) { a.State = atollpb.NamespaceState_NAMESPACE_STATE_DELETED })
+	exectest.ChangeNamespace(t, u.b, func(a *atollpb.Namespace) { a.State = atollpb.NamespaceState_NAMESPACE_STATE_DELETED })
 	u.rest("absent")
 }
 
@@ -143,9 +144,9 @@ func TestSessionsReleaseTheirNamespace(t *testing.T) {
 	u := newCrowdedUses(t)
 	s := u.b.Session(t, commandtest.AWriteSecret)
 	u.rest("active")
-	expect(t, u.b, s, "AUTH "+commandtest.BWriteSecret, "+OK")
+	exectest.Expect(t, u.b, s, "AUTH "+commandtest.BWriteSecret, "+OK")
 	u.rest("packed")
-	expect(t, u.b, s, "AUTH "+commandtest.AWriteSecret, "+OK", "RESET", "+RESET")
+	exectest.Expect(t, u.b, s, "AUTH "+commandtest.AWriteSecret, "+OK", "RESET", "+RESET")
 	u.rest("packed")
 
 	from := command.ForwardOrigin{NamespaceID: commandtest.AID, TokenID: "t-a-rw"}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -34,17 +35,17 @@ func TestOtherGroupsCommandsAreRefused(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AdminSecret)
 	s.AllowHandoff()
-	expect(t, b, s, "SET k v", "+OK")
+	exectest.Expect(t, b, s, "SET k v", "+OK")
 	setPlacement(t, b, commandtest.DefaultID, &atollpb.Placement{Owner: 2})
 	written := b.Node.Data.Applied().Index
 	for _, line := range []string{
 		"GET k", "SET k w", "DBSIZE", "SCAN 0", "FLUSHALL", "WATCH k", "BLPOP l 0", "EVAL return(1) 0", "FCALL f 0", "FUNCTION LIST", "MEMORY USAGE k",
 		"PUBLISH c m", "SUBSCRIBE c", "PUBSUB CHANNELS", "SYNC", "WAIT 0 0",
 	} {
-		expect(t, b, s, line, inGroup2)
+		exectest.Expect(t, b, s, line, inGroup2)
 	}
-	expect(t, b, s, "MULTI", "+OK", "SET k w", inGroup2, "EXEC", "-EXECABORT ")
-	expect(t, b, s, "PING", "+PONG", "SAVE", "+OK", "WRITABLE", "+OK", "NAMESPACE GET a", "", "INFO server", "$")
+	exectest.Expect(t, b, s, "MULTI", "+OK", "SET k w", inGroup2, "EXEC", "-EXECABORT ")
+	exectest.Expect(t, b, s, "PING", "+PONG", "SAVE", "+OK", "WRITABLE", "+OK", "NAMESPACE GET a", "", "INFO server", "$")
 	if s.TakeHandoff() != nil {
 		t.Error("an admin's session was handed off")
 	}
@@ -124,22 +125,22 @@ func TestMissingDataIsNotServed(t *testing.T) {
 	s := b.Session(t, commandtest.AWriteSecret)
 	setPlacement(t, b, commandtest.AID, &atollpb.Placement{Owner: 1, PlacedBy: 101})
 	for _, line := range []string{"GET k", "SET k v", "DBSIZE", "INFO keyspace", "MEMORY STATS", "SYNC"} {
-		expect(t, b, s, line, "-LOADING the namespace's data has not arrived")
+		exectest.Expect(t, b, s, line, "-LOADING the namespace's data has not arrived")
 	}
-	expect(t, b, s, "PING", "+PONG")
+	exectest.Expect(t, b, s, "PING", "+PONG")
 }
 
 // One tenant can't fill a node with proxies beyond its limit on connections (P9).
 func TestProxiesCountAgainstTheConnectionLimit(t *testing.T) {
 	b := commandtest.New(t)
-	settle(t, b, func(a *atollpb.Namespace) {
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) {
 		a.Placement, a.Limits = &atollpb.Placement{Owner: 2}, &atollpb.Limits{Connections: &atollpb.Limit{Hard: 1}}
 	})
 	first, second := b.Session(t, ""), b.Session(t, "")
 	first.AllowHandoff()
 	second.AllowHandoff()
 	b.Do(t, first, "AUTH", commandtest.AWriteSecret)
-	expect(t, b, second, "AUTH "+commandtest.AWriteSecret, "-LIMIT")
+	exectest.Expect(t, b, second, "AUTH "+commandtest.AWriteSecret, "-LIMIT")
 	first.TakeHandoff().Release()
 	if got := b.Do(t, second, "AUTH", commandtest.AWriteSecret); got != "" || second.TakeHandoff() == nil {
 		t.Errorf("AUTH got %q, and no handoff", got)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -54,14 +55,14 @@ func TestBlockedClientWaitsAtEveryFailover(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		h := hold(t)
 		h.old.Node.Data.StopWrites(store.Quiesced)
-		popped := h.say(h.old.Session(t, commandtest.AWriteSecret), words("BLPOP l 0")...)
+		popped := h.say(h.old.Session(t, commandtest.AWriteSecret), exectest.Words("BLPOP l 0")...)
 		h.old.Node.Data.ResumeAsPrimary()
 		time.Sleep(time.Minute)
 		found := h.losePrimary()
 		h.hand()
 		time.Sleep(5 * time.Second)
 		found()
-		expect(t, h.new, h.new.Session(t, commandtest.AWriteSecret), "RPUSH l x", ":1")
+		exectest.Expect(t, h.new, h.new.Session(t, commandtest.AWriteSecret), "RPUSH l x", ":1")
 		if got := popped(); got != "*2\r\n$1\r\nl\r\n$1\r\nx\r\n" {
 			t.Errorf("the waiter got %q", got)
 		}
@@ -88,7 +89,7 @@ func TestErrorAfterWaitingForPrimary(t *testing.T) {
 			h.losePrimary()
 			s := h.old.Session(t, commandtest.AWriteSecret)
 			for _, lines := range [][]string{{"SET k v"}, {"EVAL return 0"}, {"BLPOP l 0"}, {"WATCH k"}, {"MULTI", "SET k v", "EXEC"}} {
-				if got := h.old.Pipeline(t, s, words(lines...)...); !strings.Contains(got, test.want) {
+				if got := h.old.Pipeline(t, s, exectest.Words(lines...)...); !strings.Contains(got, test.want) {
 					t.Errorf("%s: %q got %q, want %q", name, lines, got, test.want)
 				}
 			}
@@ -101,7 +102,7 @@ func TestErrorOfSlowPromotion(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		h := hold(t)
 		h.old.Node.Data.StopWrites(store.Replica)
-		expect(t, h.old, h.old.Session(t, commandtest.AWriteSecret), "SET k v", "-TRYAGAIN ")
+		exectest.Expect(t, h.old, h.old.Session(t, commandtest.AWriteSecret), "SET k v", "-TRYAGAIN ")
 	})
 }
 
@@ -114,10 +115,10 @@ func TestFrozenPrimaryIsNotCutOff(t *testing.T) {
 		for _, gap := range []time.Duration{0, time.Minute, time.Second, time.Second} {
 			time.Sleep(gap)
 			b.Executor.HandleTopologyChanges(b.Node.Views.Current())
-			expect(t, b, s, "GET k", "-TRYAGAIN ")
+			exectest.Expect(t, b, s, "GET k", "-TRYAGAIN ")
 		}
 		time.Sleep(time.Second)
 		b.Executor.HandleTopologyChanges(b.Node.Views.Current())
-		expect(t, b, s, "GET k", "-READONLY this node can't reach its group")
+		exectest.Expect(t, b, s, "GET k", "-READONLY this node can't reach its group")
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -62,17 +63,10 @@ func (h *holding) say(s *command.Session, lines ...[]string) (reply func() strin
 	return func() string { return <-done }
 }
 
-func words(lines ...string) (list [][]string) {
-	for _, l := range lines {
-		list = append(list, strings.Fields(l))
-	}
-	return list
-}
-
 // TestWritesAreRetriedAfterPrimaryChange: writes wait during a switchover, and are then executed once by whichever node is the primary.
 func TestWritesAreRetriedAfterPrimaryChange(t *testing.T) {
 	const said = ":1\r\n:2\r\n+OK\r\n+QUEUED\r\n*1\r\n:3\r\n$1\r\n3\r\n"
-	lines := words("INCR n", "INCR n", "MULTI", "INCR n", "EXEC", "GET n")
+	lines := exectest.Words("INCR n", "INCR n", "MULTI", "INCR n", "EXEC", "GET n")
 	for name, end := range map[string]func(*holding){
 		"given up":  func(h *holding) { h.old.Node.Data.ResumeAsPrimary() },
 		"handed on": func(h *holding) { h.hand() },
@@ -105,7 +99,7 @@ func TestRetryEnds(t *testing.T) {
 		h := hold(t)
 		gone, s := h.old.Session(t, commandtest.AWriteSecret), h.old.Session(t, commandtest.AWriteSecret)
 		h.old.Node.Data.StopWrites(store.Quiesced)
-		left := h.say(gone, words("SET gone v")...)
+		left := h.say(gone, exectest.Words("SET gone v")...)
 		gone.Close()
 		if got := left(); got != "" {
 			t.Errorf("who has left is told %q", got)
@@ -118,7 +112,7 @@ func TestRetryEnds(t *testing.T) {
 			}
 		}
 		h.old.Node.Data.ResumeAsPrimary()
-		expect(t, h.old, s, "SET k w", "+OK", "EXISTS gone", ":0")
+		exectest.Expect(t, h.old, s, "SET k w", "+OK", "EXISTS gone", ":0")
 	})
 }
 
@@ -147,7 +141,7 @@ func testSuccessEndsAnOutage(t *testing.T, sharded bool) {
 		h.old.Node.Data.SetCommitWaiter(pausedLease{paused: &paused})
 		for pause := range 5 {
 			paused.Store(true)
-			reply := h.say(s, words("SET a v", "SET b v")...)
+			reply := h.say(s, exectest.Words("SET a v", "SET b v")...)
 			time.Sleep(100 * time.Millisecond)
 			paused.Store(false)
 			if got := reply(); got != "+OK\r\n+OK\r\n" {
@@ -193,7 +187,7 @@ func TestForwardedWritesAreRetried(t *testing.T) {
 				}
 				return tt.err
 			}
-			if got := h.old.Pipeline(t, s, words("SET a 1", "SET b 1")...); got != tt.want || asked != tt.asked {
+			if got := h.old.Pipeline(t, s, exectest.Words("SET a 1", "SET b 1")...); got != tt.want || asked != tt.asked {
 				t.Errorf("%s: got %q from %d calls, want %q from %d", tt.name, got, asked, tt.want, tt.asked)
 			}
 		})
@@ -206,19 +200,19 @@ func TestBlockedClientsFollowThePrimary(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		h := hold(t)
 		a, b, watches := h.old.Session(t, commandtest.AWriteSecret), h.old.Session(t, commandtest.AWriteSecret), h.old.Session(t, commandtest.AWriteSecret)
-		expect(t, h.old, watches, "WATCH k", "+OK")
-		popped, began := h.say(a, words("BLPOP l 0")...), time.Now()
-		none := h.say(b, words("BLPOP none 4")...)
+		exectest.Expect(t, h.old, watches, "WATCH k", "+OK")
+		popped, began := h.say(a, exectest.Words("BLPOP l 0")...), time.Now()
+		none := h.say(b, exectest.Words("BLPOP none 4")...)
 		time.Sleep(time.Second)
 		h.hand()
 		bubbletest.Wait()
-		expect(t, h.new, h.new.Session(t, commandtest.AWriteSecret), "RPUSH l x y", ":2")
+		exectest.Expect(t, h.new, h.new.Session(t, commandtest.AWriteSecret), "RPUSH l x y", ":2")
 		if got := popped(); got != "*2\r\n$1\r\nl\r\n$1\r\nx\r\n" {
 			t.Errorf("the waiter got %q", got)
 		}
 		if got := none(); got != "*-1\r\n" || time.Since(began) != 4*time.Second {
 			t.Errorf("the other one got %q after %v", got, time.Since(began))
 		}
-		expect(t, h.old, watches, "MULTI", "+OK", "SET k v", "+QUEUED", "EXEC", "*-1", "SET k w", "+OK")
+		exectest.Expect(t, h.old, watches, "MULTI", "+OK", "SET k v", "+QUEUED", "EXEC", "*-1", "SET k w", "+OK")
 	})
 }

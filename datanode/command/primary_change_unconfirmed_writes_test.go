@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -44,7 +45,7 @@ func TestRepliesAcrossEpochs(t *testing.T) {
 	} {
 		for _, way := range []string{"pipeline", "transaction", "cross-connection batch"} {
 			b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Hour})
-			settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+			exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 			var renewing sync.WaitGroup
 			b.Node.Data.SetCommitWaiter(endingEpoch{func() {
 				if tt.epochs != nil {
@@ -96,7 +97,7 @@ func setAndGet(t *testing.T, b *commandtest.Bench, way string) string {
 	case "pipeline":
 		return b.Pipeline(t, s, []string{"SET", "k", "v"}, []string{"GET", "k"})
 	case "transaction":
-		expect(t, b, s, "MULTI", "+OK", "SET k v", "+QUEUED", "GET k", "+QUEUED")
+		exectest.Expect(t, b, s, "MULTI", "+OK", "SET k v", "+QUEUED", "GET k", "+QUEUED")
 		return b.Do(t, s, "EXEC")
 	}
 	return inBatch(t, b, s, "SET k v", "GET k")
@@ -154,7 +155,7 @@ func endEpochOnce(t *testing.T, b *commandtest.Bench, next store.CommitWaiter) (
 // replicated returns a bench whose namespace A is `replicated`, and whose sessions wait for the next epoch.
 func replicated(t *testing.T) *commandtest.Bench {
 	b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Hour})
-	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 	b.Node.Data.SetCommitWaiter(complete{})
 	return b
 }
@@ -165,7 +166,7 @@ func TestNextEpochNeedsMinInSync(t *testing.T) {
 		b := replicated(t)
 		reply := popBeside(t, b)
 		defer endEpochOnce(t, b, tooFew{}).Wait()
-		expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", "-MAYBE")
+		exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", "-MAYBE")
 		if got := <-reply; got != "" {
 			t.Errorf("the served pop has answered %q", got)
 		}
@@ -176,7 +177,7 @@ func TestNextEpochNeedsMinInSync(t *testing.T) {
 func TestBatchInNextEpochNeedsMinInSync(t *testing.T) {
 	b := replicated(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "SET k v", "+OK")
+	exectest.Expect(t, b, s, "SET k v", "+OK")
 	defer endEpochOnce(t, b, tooFew{}).Wait()
 	if got := inBatch(t, b, s, "SETNX k w"); !strings.HasPrefix(got, "-MAYBE") {
 		t.Errorf("got %q", got)
@@ -215,7 +216,7 @@ func TestNextEpochIsCheckedUnderAStoreHandle(t *testing.T) {
 	b := replicated(t)
 	next := &deposing{data: b.Node.Data}
 	defer endEpochOnce(t, b, next).Wait()
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET k v", "+OK")
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET k v", "+OK")
 	if <-next.stopped; next.early {
 		t.Error("the node has stepped down between its check and the wait for the group")
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -37,7 +38,7 @@ func (b *behind) Keep(index uint64, d store.Durability) error {
 // fails. No connection waits for that, and the events stay in order.
 func TestEventsWaitForCommit(t *testing.T) {
 	b := commandtest.New(t)
-	settle(t, b, func(a *atollpb.Namespace) {
+	exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) {
 		a.Durability, a.NotifyEvents = atollpb.Durability_DURABILITY_REPLICATED, "EA"
 	})
 	group := new(behind)
@@ -52,7 +53,7 @@ func TestEventsWaitForCommit(t *testing.T) {
 		cancel()
 		<-ended
 	}()
-	l, s := listener(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
+	l, s := exectest.ListenToEvents(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
 	write := func(line string) (index uint64) {
 		t.Helper()
 		j := b.Executor.NewBatcher()
@@ -71,13 +72,13 @@ func TestEventsWaitForCommit(t *testing.T) {
 		t.Helper()
 		var got []string
 		for began := time.Now(); len(got) < len(want) && time.Since(began) < time.Minute; time.Sleep(time.Millisecond) {
-			got = append(got, eventsOf(l)...)
+			got = append(got, exectest.EventsOf(l)...)
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("told %q, want %q", got, want)
 		}
 	}
-	if got := eventsOf(l); got != nil {
+	if got := exectest.EventsOf(l); got != nil {
 		t.Fatalf("told %q before the group has it", got)
 	}
 	group.has.Store(first)

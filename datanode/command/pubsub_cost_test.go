@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
@@ -21,7 +22,7 @@ const costlyChannel = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
 
 // subscribeToCostlyTopics gives namespace A so many patterns and channels that matching them yields the processor.
 func subscribeToCostlyTopics(t *testing.T, b *commandtest.Bench) {
-	patterns, channels := line("PSUBSCRIBE"), line("SUBSCRIBE")
+	patterns, channels := exectest.Line("PSUBSCRIBE"), exectest.Line("SUBSCRIBE")
 	for i := range 1000 {
 		patterns = append(patterns, fmt.Sprint("*aaaab", i))
 		channels = append(channels, fmt.Sprint(strings.Repeat(costlyChannel, 4), i))
@@ -47,9 +48,9 @@ func TestCostlyPubSubTakesTurns(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
 				b := commandtest.New(t)
-				settle(t, b, func(a *atollpb.Namespace) {
+				exectest.ChangeNamespace(t, b, func(a *atollpb.Namespace) {
 					a.NotifyEvents = "K$"
-					a.Limits = &atollpb.Limits{ExecutionMsPerSecond: hard(1000)}
+					a.Limits = &atollpb.Limits{ExecutionMsPerSecond: exectest.HardLimit(1000)}
 				})
 				checkTurns(t, b, request)
 			})
@@ -64,7 +65,7 @@ func TestCostlyEventsOfShardsTakeTurns(t *testing.T) {
 			b := commandtest.New(t)
 			b.InstallShards(t, func(a *atollpb.Namespace) {
 				a.NotifyEvents = "K$"
-				a.Limits = &atollpb.Limits{ExecutionMsPerSecond: hard(1000)}
+				a.Limits = &atollpb.Limits{ExecutionMsPerSecond: exectest.HardLimit(1000)}
 			}, 1, 1, 1, 1)
 			checkTurns(t, b, request)
 		})
@@ -87,10 +88,10 @@ func checkTurns(t *testing.T, b *commandtest.Bench, request string) {
 	for i := range 2 {
 		s := b.Session(t, commandtest.AWriteSecret)
 		own := strings.NewReplacer("KEY", fmt.Sprint(costlyChannel, i), "#", fmt.Sprint(i)).Replace(request)
-		clients.Go(func() { b.Pipeline(t, s, words(strings.Split(own, "|")...)...) })
+		clients.Go(func() { b.Pipeline(t, s, exectest.Words(strings.Split(own, "|")...)...) })
 	}
 	clients.Wait()
-	charged := namespaceFigure(t, b, "namespace_execution_usec")
+	charged := exectest.NamespaceFigure(t, b, "namespace_execution_usec")
 	if yields.Load() == 0 || overlaps.Load() > 0 || charged != 1000*int(yields.Load()) {
 		t.Errorf("%d of %d steps of 1 ms have overlapped, and %d µs are charged", overlaps.Load(), yields.Load(), charged)
 	}
@@ -99,8 +100,8 @@ func checkTurns(t *testing.T, b *commandtest.Bench, request string) {
 // A write whose keyspace event is costly leaves the event loop, and one whose event is cheap stays there.
 func TestCostlyEventsLeaveTheEventLoop(t *testing.T) {
 	b := commandtest.New(t)
-	notify(t, b, "KE$")
-	listener(t, b, commandtest.AReadSecret)
+	exectest.EnableEvents(t, b, "KE$")
+	exectest.ListenToEvents(t, b, commandtest.AReadSecret)
 	if !answersSetInLoop(t, b, costlyChannel, nil) {
 		t.Error("a cheap event has left the event loop")
 	}
@@ -125,7 +126,7 @@ func answersSetInLoop(t *testing.T, b *commandtest.Bench, key string, onWait fun
 // The subscribers of a pattern make only those events costly that match it.
 func TestOnlyMatchingPatternsMakeEventsCostly(t *testing.T) {
 	b := commandtest.New(t)
-	notify(t, b, "KE$")
+	exectest.EnableEvents(t, b, "KE$")
 	for range 2000 {
 		b.Do(t, b.Session(t, commandtest.AReadSecret), "PSUBSCRIBE", "__keyspace@*__:heard*")
 	}
@@ -140,7 +141,7 @@ func TestOnlyMatchingPatternsMakeEventsCostly(t *testing.T) {
 // A new subscription that waits for a long match blocks the hub. A write tells its event loop before it waits too.
 func TestEventsAnnounceTheWaitForTheHub(t *testing.T) {
 	b := commandtest.New(t)
-	notify(t, b, "K$")
+	exectest.EnableEvents(t, b, "K$")
 	subscribeToCostlyTopics(t, b)
 	publisher, subscriber := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AReadSecret)
 	matching, announced := make(chan struct{}), make(chan struct{})
@@ -168,12 +169,12 @@ func TestCostlyRelayedMessagesDelayOnlyTheirNamespace(t *testing.T) {
 		defer queue.Wait()
 		defer cancel()
 		queue.Go(func() { b.Executor.RunPublishQueue(ctx) })
-		limitExecution(t, b, 100)
+		exectest.LimitExecution(t, b, 100)
 		subscribeToCostlyTopics(t, b)
 		own, neighbour := b.Session(t, commandtest.AReadSecret), b.Session(t, commandtest.BWriteSecret)
 		b.Do(t, own, "SUBSCRIBE", costlyChannel, "c")
 		b.Do(t, neighbour, "SUBSCRIBE", "c")
-		expect(t, b, b.Session(t, commandtest.AWriteSecret), "GET k", "$-1") // This gives the meter its limit.
+		exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "GET k", "$-1") // This gives the meter its limit.
 		b.Executor.SetYield(func() { time.Sleep(time.Second) })
 		receive := func(namespace uint64, channel, payload string) {
 			b.Executor.PublishLocally(&command.Message{Namespace: namespace, Channel: []byte(channel), Payload: []byte(payload), Relayed: true})
@@ -182,15 +183,15 @@ func TestCostlyRelayedMessagesDelayOnlyTheirNamespace(t *testing.T) {
 		receive(commandtest.AID, costlyChannel, "first")
 		receive(commandtest.AID, "c", "second")
 		receive(commandtest.BID, "c", "theirs")
-		if got := pushed(neighbour); !strings.Contains(got, "theirs") || time.Since(began) > 0 {
+		if got := exectest.Pushed(neighbour); !strings.Contains(got, "theirs") || time.Since(began) > 0 {
 			t.Errorf("the neighbour has got %q after %v", got, time.Since(began))
 		}
 		time.Sleep(8 * time.Second)
-		if got := pushed(own); !strings.Contains(got, "first") || strings.Contains(got, "second") {
+		if got := exectest.Pushed(own); !strings.Contains(got, "first") || strings.Contains(got, "second") {
 			t.Errorf("in debt, the subscriber has got %q", got)
 		}
 		time.Sleep(time.Minute)
-		if got := pushed(own); !strings.Contains(got, "second") {
+		if got := exectest.Pushed(own); !strings.Contains(got, "second") {
 			t.Errorf("after the debt, the subscriber has got %q", got)
 		}
 	})
@@ -205,18 +206,18 @@ func TestRelayedMessagesGoOnAfterAWait(t *testing.T) {
 		defer queue.Wait()
 		defer cancel()
 		queue.Go(func() { b.Executor.RunPublishQueue(ctx) })
-		limitExecution(t, b, 100)
+		exectest.LimitExecution(t, b, 100)
 		subscribeToCostlyTopics(t, b)
 		own := b.Session(t, commandtest.AReadSecret)
 		b.Do(t, own, "SUBSCRIBE", costlyChannel)
 		b.Executor.SetYield(func() { time.Sleep(time.Millisecond) })
-		stayInDebt(t, b)
+		exectest.StayInDebt(t, b)
 		const messages = 200
 		for range messages {
 			b.Executor.PublishLocally(&command.Message{Namespace: commandtest.AID, Channel: []byte(costlyChannel), Payload: []byte("text"), Relayed: true})
 		}
 		time.Sleep(15 * time.Second)
-		if got := strings.Count(pushed(own), "text"); got < 10 || got == messages {
+		if got := strings.Count(exectest.Pushed(own), "text"); got < 10 || got == messages {
 			t.Errorf("after one wait, the subscriber has got %d of %d messages", got, messages)
 		}
 	})

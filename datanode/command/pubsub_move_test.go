@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -35,7 +36,7 @@ func TestSubscriberArrivesAfterMessages(t *testing.T) {
 				}
 				publisher := b.Session(t, commandtest.AWriteSecret)
 				for _, line := range []string{"PUBLISH c 1", "PUBLISH s other", "PUBLISH pq 2", "SPUBLISH c other", "SPUBLISH s 3"} {
-					expect(t, b, publisher, line, ":0")
+					exectest.Expect(t, b, publisher, line, ":0")
 				}
 				switch name {
 				case "late":
@@ -70,7 +71,7 @@ func TestPublishWaitsAtASeal(t *testing.T) {
 		if err := b.Node.Data.SetCopyState(commandtest.AID, 101, placement.Copy{}, placement.Copy{SealedBy: 101, History: "h"}); err != nil {
 			t.Fatal(err)
 		}
-		expect(t, b, b.Session(t, commandtest.AWriteSecret), "PUBLISH c m", "-TRYAGAIN")
+		exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "PUBLISH c m", "-TRYAGAIN")
 	})
 }
 
@@ -78,8 +79,8 @@ func TestReturningNamespaceForgetsScriptsAndPause(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	sha := strings.Fields(b.Do(t, s, "SCRIPT", "LOAD", "return 1"))[1]
-	expect(t, b, s, "CLIENT PAUSE 100000000 ALL", "+OK")
+	exectest.Expect(t, b, s, "CLIENT PAUSE 100000000 ALL", "+OK")
 	b.Registry.Remove(s)
 	moveHere(t, b)
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "SCRIPT EXISTS "+sha, "*1\r\n:0")
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "SCRIPT EXISTS "+sha, "*1\r\n:0")
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/tidwall/redcon"
 )
 
@@ -30,7 +31,7 @@ func TestRuleCompetesForItsDestination(t *testing.T) {
 					b.InstallShards(t, nil, 1, 1, 1, 1)
 				}
 				s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
-				b.Pipeline(t, s, words("TS.CREATE {a}raw", "TS.CREATE {a}sum", "TS.CREATERULE {a}raw {a}sum AGGREGATION sum 1")...)
+				b.Pipeline(t, s, exectest.Words("TS.CREATE {a}raw", "TS.CREATE {a}sum", "TS.CREATERULE {a}raw {a}sum AGGREGATION sum 1")...)
 				var writer sync.WaitGroup
 				writer.Go(func() {
 					for i := range 4 * rounds {
@@ -43,7 +44,7 @@ func TestRuleCompetesForItsDestination(t *testing.T) {
 						got = executeShared(t, b.Executor.NewBatcher(), []*command.Session{s}, [][]redcon.Command{pipelineOf(lines...)})[0]
 						lines = lines[strings.Count(got, "\n"):]
 					}
-					if got += b.Pipeline(t, s, words(lines...)...); !strings.HasPrefix(got, fmt.Sprintf(":%d\r\n", i+1)) || !strings.Contains(got, fmt.Sprintf(":%d\r\n", i)) {
+					if got += b.Pipeline(t, s, exectest.Words(lines...)...); !strings.HasPrefix(got, fmt.Sprintf(":%d\r\n", i+1)) || !strings.Contains(got, fmt.Sprintf(":%d\r\n", i)) {
 						t.Errorf("round %d: %q", i, got)
 					}
 				}

@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/internal/peer/multiplex"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -76,7 +77,7 @@ func TestOnlyReadsAreRepeated(t *testing.T) {
 			t.Run(way+"/"+line, func(t *testing.T) {
 				b := commandtest.NewWith(t, command.All(), command.Limits{ForwardWrites: true, HoldTimeout: time.Minute})
 				failFirst(t, b)
-				expect(t, b, b.Session(t, commandtest.AWriteSecret), line, want)
+				exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), line, want)
 			})
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -17,7 +18,7 @@ import (
 // The error begins with its cause, and not with the resulting EXECABORT. It tells a restore whether other keys may still succeed.
 func TestRestoreLostWriteSaysWhy(t *testing.T) {
 	const memory = 12 << 20
-	b := withRunMemory(t, memory)
+	b := exectest.WithRunMemory(t, memory)
 	s := b.Session(t, commandtest.AWriteSecret)
 	b.Do(t, s, "SET", "k", "a value of some length")
 	_, dump, _ := strings.Cut(strings.TrimSuffix(b.Do(t, s, "DUMP", "k"), "\r\n"), "\r\n")
@@ -29,13 +30,13 @@ func TestRestoreLostWriteSaysWhy(t *testing.T) {
 			t.Errorf("refused with %#v, want %s and KeyOnly %v", err, want, keyOnly)
 		}
 	}
-	bound(t, b, &atollpb.Limits{Keys: hard(1)})
+	exectest.SetLimits(t, b, &atollpb.Limits{Keys: exectest.HardLimit(1)})
 	refused("LIMIT keys", true)
-	bound(t, b, &atollpb.Limits{ValueBytes: hard(10)})
+	exectest.SetLimits(t, b, &atollpb.Limits{ValueBytes: exectest.HardLimit(10)})
 	refused("LIMIT value bytes", true)
-	bound(t, b, &atollpb.Limits{})
+	exectest.SetLimits(t, b, &atollpb.Limits{})
 	small := dump
-	dump = sealed(10, "\x00", compressedZeros(memory+1))
+	dump = exectest.Sealed(10, "\x00", exectest.CompressedZeros(memory+1))
 	refused("the write is too large", true)
 	dump = small
 	b.Node.Data.StopWrites(store.Quiesced)
@@ -51,7 +52,7 @@ func TestRestoreLostWriteAcrossANewView(t *testing.T) {
 	var readings atomic.Int64
 	b = commandtest.NewClocked(t, func() time.Time {
 		if readings.Add(-1) == 0 {
-			bound(t, b, &atollpb.Limits{})
+			exectest.SetLimits(t, b, &atollpb.Limits{})
 		}
 		return time.Now()
 	})

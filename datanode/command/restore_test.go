@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 	"github.com/atolldb/atoll/datanode/internal/limit/job"
@@ -21,46 +22,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// restoreFromB replaces namespace A's data with namespace B's, outside any session, as the restore of a whole namespace does.
-func restoreFromB(t *testing.T, b *commandtest.Bench) {
-	data := b.Node.Data
-	stage := data.NewRestoreStage(commandtest.AID, 0, 0)
-	if _, err := data.EachRow(t.Context(), commandtest.BID, stage.Add); err != nil {
-		t.Fatal(err)
-	}
-	if err := stage.Flush(); err != nil {
-		t.Fatal(err)
-	}
-	defer data.Enter().Leave()
-	var tx store.Tx
-	data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
-	defer tx.End()
-	defer tx.UseStoreListeners()()
-	if err := tx.AttachRestoreStage(stage); err != nil {
-		t.Fatal(err)
-	}
-	if err := tx.Commit(store.Async); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// copyFromB copies a key from namespace B to namespace A, as the restore of selected keys does.
-func copyFromB(t *testing.T, b *commandtest.Bench, key string) (refused string) {
-	var tx store.Tx
-	b.Node.Data.Namespace(commandtest.BID).Begin(&tx, store.TxOptions{})
-	defer tx.End()
-	return job.ErrorText(b.Executor.CopyKeyFromStore(t.Context(), commandtest.AID, datatype.Space{Tx: &tx, DB: tx.DB(0)}, []byte(key)))
-}
-
 // However a namespace's data is replaced, its blocked clients are served in order, watching transactions abort, and tracking clients get
 // invalidations.
 func TestSwappedDataIsNoticed(t *testing.T) {
 	fill := []string{"RPUSH jobs one two", "XADD events 1-1 f v", "SET k v"}
 	for name, swap := range map[string]func(*testing.T, *commandtest.Bench){
-		"restore": restoreFromB,
+		"restore": exectest.RestoreFromB,
 		"restore of keys": func(t *testing.T, b *commandtest.Bench) {
 			for _, key := range []string{"jobs", "events", "k"} {
-				if refused := copyFromB(t, b, key); refused != "" {
+				if refused := exectest.CopyFromB(t, b, key); refused != "" {
 					t.Fatal(refused)
 				}
 			}
@@ -71,11 +41,11 @@ func TestSwappedDataIsNoticed(t *testing.T) {
 			}
 		},
 		"import of two shards": func(t *testing.T, b *commandtest.Bench) {
-			importing(t, b, []string{"IMPORT", "BEGIN", "i", "", "0", "HOLD", "+OK"}, []string{"IMPORT", "BEGIN", "j", "", "0", "BESIDE", "+OK"})
+			exectest.ExpectOnNewSession(t, b, []string{"IMPORT", "BEGIN", "i", "", "0", "HOLD", "+OK"}, []string{"IMPORT", "BEGIN", "j", "", "0", "BESIDE", "+OK"})
 			for _, l := range fill {
-				importing(t, b, line(fmt.Sprint("IMPORT APPLY i 0 0 STRICT 0 ", len(strings.Fields(l)), " ", l), ":1"))
+				exectest.ExpectOnNewSession(t, b, exectest.Line(fmt.Sprint("IMPORT APPLY i 0 0 STRICT 0 ", len(strings.Fields(l)), " ", l), ":1"))
 			}
-			importing(t, b, line("IMPORT END none", "-IMPORTPOS"), line("IMPORT END i", "+OK"), line("LLEN jobs", ":2"), line("IMPORT END j", "+OK"))
+			exectest.ExpectOnNewSession(t, b, exectest.Line("IMPORT END none", "-IMPORTPOS"), exectest.Line("IMPORT END i", "+OK"), exectest.Line("LLEN jobs", ":2"), exectest.Line("IMPORT END j", "+OK"))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -85,21 +55,21 @@ func TestSwappedDataIsNoticed(t *testing.T) {
 				b.Do(t, watcher, strings.Fields(l)...)
 				b.Do(t, other, strings.Fields(l)...)
 			}
-			expect(t, b, watcher, "FLUSHALL", "+OK", "WATCH k", "+OK")
-			expect(t, b, tracker, "HELLO 3", "%", "CLIENT TRACKING ON", "+OK", "GET k", "_")
-			w := &waiters{t: t, b: b}
+			exectest.Expect(t, b, watcher, "FLUSHALL", "+OK", "WATCH k", "+OK")
+			exectest.Expect(t, b, tracker, "HELLO 3", "%", "CLIENT TRACKING ON", "+OK", "GET k", "_")
+			w := &exectest.Waiters{T: t, Bench: b}
 			for _, l := range []string{"BZPOPMIN jobs 0", "BLPOP jobs 0", "BLPOP jobs 0", "BLPOP jobs 0", "XREAD BLOCK 0 STREAMS events 5-0", "XREAD BLOCK 0 STREAMS events 0"} {
-				w.wait(commandtest.AWriteSecret, l)
+				w.Wait(commandtest.AWriteSecret, l)
 			}
 			swap(t, b)
-			w.blocked(3)
+			w.Blocked(3)
 			for i, want := range map[int]string{1: "one", 2: "two", 5: "1-1"} {
-				if got := <-w.replies[i]; !strings.Contains(got, want) {
+				if got := <-w.Replies[i]; !strings.Contains(got, want) {
 					t.Errorf("waiter %d got %q, want %s", i, got, want)
 				}
 			}
-			expect(t, b, watcher, "MULTI", "+OK", "EXEC", "*-1")
-			if got := pushed(tracker); !strings.Contains(got, "invalidate") {
+			exectest.Expect(t, b, watcher, "MULTI", "+OK", "EXEC", "*-1")
+			if got := exectest.Pushed(tracker); !strings.Contains(got, "invalidate") {
 				t.Errorf("the tracking client was sent %q", got)
 			}
 		})
@@ -109,7 +79,7 @@ func TestSwappedDataIsNoticed(t *testing.T) {
 // A key that is copied in needn't fit into a batch's memory, and it counts against the namespace's limits.
 func TestCopyKey(t *testing.T) {
 	sizetest.MediumOrLong(t)
-	b := withRunMemory(t, 12<<20)
+	b := exectest.WithRunMemory(t, 12<<20)
 	a, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
 	for i := range 16 {
 		b.Do(t, other, "RPUSH", "list", strings.Repeat(fmt.Sprint(i%10), 1<<20))
@@ -119,20 +89,20 @@ func TestCopyKey(t *testing.T) {
 		b.Do(t, other, "HSETEX", "hash", "EXAT", fmt.Sprint(33177117420+i), "FIELDS", "1", fmt.Sprint(i), "v")
 		b.Do(t, other, "XADD", "stream", "*", "f", "v")
 	}
-	expect(t, b, other, "XGROUP CREATE stream g 0", "+OK", "XREADGROUP GROUP g c COUNT 5 STREAMS stream >", "*1", "SETBIT bits 20000000 1", ":0", "EXPIREAT list 33177117420", ":1")
-	expect(t, b, a, "SET list old", "+OK")
+	exectest.Expect(t, b, other, "XGROUP CREATE stream g 0", "+OK", "XREADGROUP GROUP g c COUNT 5 STREAMS stream >", "*1", "SETBIT bits 20000000 1", ":0", "EXPIREAT list 33177117420", ":1")
+	exectest.Expect(t, b, a, "SET list old", "+OK")
 
-	bound(t, b, &atollpb.Limits{Bytes: hard(1 << 20), ValueBytes: hard(1 << 20)})
+	exectest.SetLimits(t, b, &atollpb.Limits{Bytes: exectest.HardLimit(1 << 20), ValueBytes: exectest.HardLimit(1 << 20)})
 	for key, want := range map[string]string{"list": "LIMIT bytes", "bits": "LIMIT value bytes"} {
-		if refused := copyFromB(t, b, key); !strings.HasPrefix(refused, want) {
+		if refused := exectest.CopyFromB(t, b, key); !strings.HasPrefix(refused, want) {
 			t.Errorf("%s is refused with %q, want %s", key, refused, want)
 		}
 	}
-	expect(t, b, a, "GET list", "$3\r\nold")
+	exectest.Expect(t, b, a, "GET list", "$3\r\nold")
 
-	bound(t, b, nil)
+	exectest.SetLimits(t, b, nil)
 	for _, key := range []string{"list", "zset", "hash", "stream", "bits"} {
-		if refused := copyFromB(t, b, key); refused != "" {
+		if refused := exectest.CopyFromB(t, b, key); refused != "" {
 			t.Errorf("%s: %s", key, refused)
 		}
 		for _, read := range []string{"DUMP", "PEXPIRETIME"} {
@@ -141,7 +111,7 @@ func TestCopyKey(t *testing.T) {
 			}
 		}
 	}
-	expect(t, b, a, "HLEN hash", ":200", "HEXPIRETIME hash FIELDS 1 199", "*1\r\n:33177117619")
+	exectest.Expect(t, b, a, "HLEN hash", ":200", "HEXPIRETIME hash FIELDS 1 199", "*1\r\n:33177117619")
 	if err := datatypetest.Check(b.Node.Data, commandtest.AID, 0); err != nil {
 		t.Error(err)
 	}
@@ -169,7 +139,7 @@ func TestCopyKeyFromUnreadableStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "SET list old", "+OK")
+	exectest.Expect(t, b, s, "SET list old", "+OK")
 	var tx store.Tx
 	source.Node.Data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{})
 	defer tx.End()
@@ -189,9 +159,9 @@ func TestCopyKeyFromUnreadableStore(t *testing.T) {
 		if _, err := b.Node.Data.EachRow(t.Context(), commandtest.AID, func(int, []byte, []byte) error { rows++; return nil }); err != nil || rows != 1 {
 			t.Fatalf("after %d reads the namespace has %d rows, want 1: %v", reads, rows, err)
 		}
-		expect(t, b, s, "GET list", "$3\r\nold")
+		exectest.Expect(t, b, s, "GET list", "$3\r\nold")
 	}
-	expect(t, b, s, "LLEN list", ":1000")
+	exectest.Expect(t, b, s, "LLEN list", ":1000")
 }
 
 func TestInfoShowsImport(t *testing.T) {

@@ -6,10 +6,8 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 )
-
-// scriptableSince72 lists the commands that scripts may call in Redis 7.2 but not in 7.0.
-var scriptableSince72 = []string{"blpop", "brpop", "blmove", "brpoplpush", "bzpopmin", "bzpopmax", "wait"}
 
 // In a script, a blocking command pops an element if there is one, and otherwise returns at once.
 func TestScriptsCallBlockingCommands(t *testing.T) {
@@ -19,14 +17,14 @@ func TestScriptsCallBlockingCommands(t *testing.T) {
 		return b.Do(t, s, slices.Concat([]string{"EVAL", "return redis.call(unpack(ARGV))", "3", "l", "to", "z"}, strings.Fields(line))...)
 	}
 	for line, want := range map[string]string{
-		"BLPOP l 0": frame("*", "l", "a"), "BRPOP l 0": frame("*", "l", "b"), "BLMOVE l to LEFT LEFT 0": "$1\r\na\r\n", "BRPOPLPUSH l to 0": "$1\r\nb\r\n",
-		"BZPOPMIN z 0": frame("*", "z", "a", "1"), "BZPOPMAX z 0": frame("*", "z", "b", "2"),
+		"BLPOP l 0": exectest.Frame("*", "l", "a"), "BRPOP l 0": exectest.Frame("*", "l", "b"), "BLMOVE l to LEFT LEFT 0": "$1\r\na\r\n", "BRPOPLPUSH l to 0": "$1\r\nb\r\n",
+		"BZPOPMIN z 0": exectest.Frame("*", "z", "a", "1"), "BZPOPMAX z 0": exectest.Frame("*", "z", "b", "2"),
 	} {
-		expect(t, b, s, "FLUSHALL", "+OK")
+		exectest.Expect(t, b, s, "FLUSHALL", "+OK")
 		if got := call(line); got != "$-1\r\n" {
 			t.Errorf("%s without elements: %q", line, got)
 		}
-		expect(t, b, s, "RPUSH l a b", ":2", "ZADD z 1 a 2 b", ":2")
+		exectest.Expect(t, b, s, "RPUSH l a b", ":2", "ZADD z 1 a 2 b", ":2")
 		if got := call(line); got != want {
 			t.Errorf("%s: got %q, want %q", line, got, want)
 		}
@@ -37,5 +35,5 @@ func TestScriptsCallBlockingCommands(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", line, got, want)
 		}
 	}
-	expect(t, b, s, "EVAL_RO redis.call('blpop','l',0) 1 l", "-ERR Write commands are not allowed")
+	exectest.Expect(t, b, s, "EVAL_RO redis.call('blpop','l',0) 1 l", "-ERR Write commands are not allowed")
 }

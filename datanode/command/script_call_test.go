@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -16,8 +17,8 @@ import (
 func TestLongScriptSurvivesAChangeOfRole(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{ForwardWrites: true, HoldTimeout: time.Hour, ScriptTime: time.Hour})
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, b.Session(t, commandtest.AdminSecret), "CONFIG SET busy-reply-threshold 5", "+OK")
-	bound(t, b, &atollpb.Limits{OutBytesPerSecond: hard(100_000)})
+	exectest.Expect(t, b, b.Session(t, commandtest.AdminSecret), "CONFIG SET busy-reply-threshold 5", "+OK")
+	exectest.SetLimits(t, b, &atollpb.Limits{OutBytesPerSecond: exectest.HardLimit(100_000)})
 	done := make(chan string, 1)
 	go func() {
 		done <- b.Do(t, s, "EVAL", "redis.call('SET', 'k', string.rep('v', 1e6)) for i=1,7 do redis.call('GET', 'k') end while true do end", "1", "k")
@@ -40,7 +41,7 @@ func TestLongScriptSurvivesAChangeOfRole(t *testing.T) {
 func TestClosingConnectionDoesNotWaitForAScript(t *testing.T) {
 	b := commandtest.New(t)
 	s, closing := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, b.Session(t, commandtest.AdminSecret), "CONFIG SET busy-reply-threshold 3600000", "+OK")
+	exectest.Expect(t, b, b.Session(t, commandtest.AdminSecret), "CONFIG SET busy-reply-threshold 3600000", "+OK")
 	closing.InterruptWaits()
 	done := make(chan string)
 	go func() { done <- b.Do(t, s, "EVAL", "while true do end", "1", "k") }()

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 )
 
 // TestNoDebugger checks that scripts are refused after SCRIPT DEBUG. redis-cli --ldb shows the second reply to EVAL.
@@ -11,7 +12,7 @@ func TestNoDebugger(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	const refusal = "-ERR Atoll has no script debugger"
-	expect(t, b, s,
+	exectest.Expect(t, b, s,
 		"SCRIPT DEBUG YES", "+OK",
 		"EVAL return(redis.call('SET','k','v')) 0", "*1\r\n+<endsession>\r\n"+refusal,
 		"EXISTS k", ":0",

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
@@ -110,11 +111,11 @@ func TestLoadedScriptsStay(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	b := newScriptBench(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "EVAL return(1) 0", ":1", "SCRIPT LOAD return(1)", "$40", "SCRIPT LOAD return(2)", "$40")
+	exectest.Expect(t, b, s, "EVAL return(1) 0", ":1", "SCRIPT LOAD return(1)", "$40", "SCRIPT LOAD return(2)", "$40")
 	for i := range 10_050 {
 		b.Do(t, s, "EVAL", fmt.Sprint("return ", i), "0")
 	}
-	expect(t, b, s, "EVALSHA "+shaOf("return(1)")+" 0", ":1", "EVALSHA "+shaOf("return(2)")+" 0", ":2",
+	exectest.Expect(t, b, s, "EVALSHA "+shaOf("return(1)")+" 0", ":1", "EVALSHA "+shaOf("return(2)")+" 0", ":2",
 		"EVALSHA "+shaOf("return 10049")+" 0", ":10049", "EVALSHA "+shaOf("return 0")+" 0", "-NOSCRIPT")
 
 	const size = 32 << 10
@@ -134,11 +135,11 @@ func TestLoadedScriptsStay(t *testing.T) {
 			t.Errorf("EVAL with a full cache: %q", got)
 		}
 	}
-	expect(t, b, s, "GET undeclared", "$1\r\n2", "SCRIPT EXISTS "+shaOf(uncached), "*1\r\n:0")
+	exectest.Expect(t, b, s, "GET undeclared", "$1\r\n2", "SCRIPT EXISTS "+shaOf(uncached), "*1\r\n:0")
 	for i := range loaded {
-		expect(t, b, s, "EVALSHA "+shaOf(denseScript(size, i))+" 0", fmt.Sprint(":", i))
+		exectest.Expect(t, b, s, "EVALSHA "+shaOf(denseScript(size, i))+" 0", fmt.Sprint(":", i))
 	}
-	expect(t, b, s, "SCRIPT FLUSH", "+OK")
+	exectest.Expect(t, b, s, "SCRIPT FLUSH", "+OK")
 	if used := b.Executor.Budget().Used(); used != 0 {
 		t.Errorf("%d bytes are charged after SCRIPT FLUSH", used)
 	}
@@ -169,7 +170,7 @@ func TestScriptFlushOnAReplica(t *testing.T) {
 	}
 	b.Node.SetReplica(true)
 	call := "EVALSHA " + shaOf("return(1)") + " 0"
-	expect(t, b, s, "SCRIPT LOAD return(1)", "$40", call, "+there", "SCRIPT FLUSH", "+OK", call, "-NOSCRIPT")
+	exectest.Expect(t, b, s, "SCRIPT LOAD return(1)", "$40", call, "+there", "SCRIPT FLUSH", "+OK", call, "-NOSCRIPT")
 }
 
 // Many small caches of EVAL scripts can fill the node's budget. They are evicted only for a namespace that retains little itself.
@@ -186,8 +187,8 @@ func TestSmallCachesMakeRoomForSmallNamespaces(t *testing.T) {
 	if got := b.Do(t, s, "SCRIPT", "LOAD", denseScript(16<<10, 1)); !strings.HasPrefix(got, "-LIMIT memory") {
 		t.Errorf("a large script: %q", got)
 	}
-	expect(t, b, other, "SCRIPT EXISTS "+shaOf("return 0"), "*1\r\n:1")
-	expect(t, b, s, "SCRIPT LOAD return(1)", "$40")
+	exectest.Expect(t, b, other, "SCRIPT EXISTS "+shaOf("return 0"), "*1\r\n:1")
+	exectest.Expect(t, b, s, "SCRIPT LOAD return(1)", "$40")
 }
 
 // A script that touches an undeclared key is retried with the whole namespace locked, even if it has left the cache in between. Otherwise

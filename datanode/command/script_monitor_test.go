@@ -1,37 +1,20 @@
 package command_test
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 )
-
-// monitorOf starts a monitor. The returned function lists the source and name of each command that the monitor has received since the
-// previous call.
-func monitorOf(t *testing.T, b *commandtest.Bench) (*command.Session, func() []string) {
-	t.Helper()
-	monitor := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, monitor, "MONITOR", "+OK")
-	pushed(monitor)
-	line := regexp.MustCompile(`(?m)^\+[\d.]+ \[(\d+ \S+)\] "(\w+)"`)
-	return monitor, func() (shown []string) {
-		for _, m := range line.FindAllStringSubmatch(pushed(monitor), -1) {
-			shown = append(shown, strings.Replace(m[1], "192.0.2.1:1", "client", 1)+" "+m[2])
-		}
-		return shown
-	}
-}
 
 // MONITOR shows a script once, before its commands, even if the script is retried or fails.
 func TestMonitorShowsAScriptFirst(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	b.Do(t, s, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() redis.call('get','k') end)")
-	_, shown := monitorOf(t, b)
+	_, shown := exectest.MonitorOf(t, b)
 	for _, tt := range []struct {
 		call []string
 		want string
@@ -53,13 +36,13 @@ func TestMonitorShowsAScriptFirst(t *testing.T) {
 func TestMonitorOfALargeScript(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	monitor, shown := monitorOf(t, b)
+	monitor, shown := exectest.MonitorOf(t, b)
 	b.Do(t, s, "eval", "for i=1,2000 do redis.call('exists','k') end", "1", "k")
 	if got := shown(); len(got) != 2001 || got[0] != "0 client eval" {
 		t.Errorf("%d lines, which begin with %q", len(got), got[:min(1, len(got))])
 	}
 	b.Do(t, s, "eval", "local s,t=string.rep('x',1e4),{} for i=1,500 do t[i]=s end redis.pcall('ping',unpack(t))", "0")
-	if got := pushed(monitor); len(got) > 100<<10 || !strings.Contains(got, "more arguments") {
+	if got := exectest.Pushed(monitor); len(got) > 100<<10 || !strings.Contains(got, "more arguments") {
 		t.Errorf("a command of 5 MB is shown in %d bytes", len(got))
 	}
 }
@@ -75,7 +58,7 @@ func TestSlowLogHasAScriptsCommands(t *testing.T) {
 	if !slices.Equal(names, []string{"eval", "get", "set"}) || len(got) > 1000 {
 		t.Errorf("the slow log has %.1000q", got)
 	}
-	expect(t, b, admin, "CONFIG SET slowlog-max-len 5", "+OK")
+	exectest.Expect(t, b, admin, "CONFIG SET slowlog-max-len 5", "+OK")
 	b.Do(t, s, "eval", "for i=1,100 do redis.call('exists','k') end", "1", "k")
-	expect(t, b, s, "SLOWLOG LEN", ":5")
+	exectest.Expect(t, b, s, "SLOWLOG LEN", ":5")
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -32,9 +33,9 @@ func TestScriptsPayForTheirCommands(t *testing.T) {
 		refusal, body string
 		limits        *atollpb.Limits
 	}{
-		{"-LIMIT commands per second", "for i=1,500 do redis.call('strlen','k') end", &atollpb.Limits{CommandsPerSecond: hard(100)}},
-		{"-LIMIT request bytes per second", "for i=1,5 do redis.call('set','k',string.rep('v',1e4)) end", &atollpb.Limits{InBytesPerSecond: hard(10_000)}},
-		{"-LIMIT reply bytes per second", "for i=1,5 do redis.call('get','k') end", &atollpb.Limits{OutBytesPerSecond: hard(10_000)}},
+		{"-LIMIT commands per second", "for i=1,500 do redis.call('strlen','k') end", &atollpb.Limits{CommandsPerSecond: exectest.HardLimit(100)}},
+		{"-LIMIT request bytes per second", "for i=1,5 do redis.call('set','k',string.rep('v',1e4)) end", &atollpb.Limits{InBytesPerSecond: exectest.HardLimit(10_000)}},
+		{"-LIMIT reply bytes per second", "for i=1,5 do redis.call('get','k') end", &atollpb.Limits{OutBytesPerSecond: exectest.HardLimit(10_000)}},
 	} {
 		for mode, caller := range scriptCallers {
 			t.Run(tt.refusal[len("-LIMIT "):]+"/"+mode, func(t *testing.T) {
@@ -43,16 +44,16 @@ func TestScriptsPayForTheirCommands(t *testing.T) {
 				s, second := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AReadSecret)
 				prepare, call := caller(tt.body)
 				b.Pipeline(t, s, append(prepare, []string{"SET", "k", strings.Repeat("v", 10_000)})...)
-				bound(t, b, tt.limits)
+				exectest.SetLimits(t, b, tt.limits)
 				if got := b.Pipeline(t, s, call...); strings.Contains(got, "LIMIT") {
 					t.Fatalf("the script answered %q", got)
 				}
-				expect(t, b, b.Session(t, commandtest.BWriteSecret), "EXISTS k", ":0")
+				exectest.Expect(t, b, b.Session(t, commandtest.BWriteSecret), "EXISTS k", ":0")
 				*now = now.Add(3500 * time.Millisecond)
-				expect(t, b, second, "EXISTS k", tt.refusal)
-				expect(t, b, s, "SCRIPT KILL", "-NOTBUSY", "FUNCTION KILL", "-NOTBUSY") // a tenant in debt can still end its scripts
+				exectest.Expect(t, b, second, "EXISTS k", tt.refusal)
+				exectest.Expect(t, b, s, "SCRIPT KILL", "-NOTBUSY", "FUNCTION KILL", "-NOTBUSY") // a tenant in debt can still end its scripts
 				*now = now.Add(time.Second)
-				expect(t, b, second, "EXISTS k", ":1")
+				exectest.Expect(t, b, second, "EXISTS k", ":1")
 			})
 		}
 	}
@@ -63,7 +64,7 @@ func TestScriptDebtHoldsAtOnce(t *testing.T) {
 	b := commandtest.New(t)
 	now := clock(b)
 	s := b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{CommandsPerSecond: hard(10), Keys: hard(1)})
+	exectest.SetLimits(t, b, &atollpb.Limits{CommandsPerSecond: exectest.HardLimit(10), Keys: exectest.HardLimit(1)})
 	call := []string{"EVAL", "for i=1,30 do redis.call('incr','k') end", "1", "k"}
 	if got := b.Pipeline(t, s, call, call, call); strings.Count(got, "-LIMIT commands per second") != 2 {
 		t.Errorf("three scripts answered %q", got)
@@ -72,9 +73,9 @@ func TestScriptDebtHoldsAtOnce(t *testing.T) {
 	if got := b.Do(t, s, "EVAL", call[1]+" redis.call('set','other',1)", "2", "k", "other"); !strings.HasPrefix(got, "-LIMIT keys") {
 		t.Errorf("the script answered %q", got)
 	}
-	expect(t, b, s, "GET k", "-LIMIT commands per second")
+	exectest.Expect(t, b, s, "GET k", "-LIMIT commands per second")
 	*now = now.Add(time.Minute)
-	expect(t, b, s, "GET k", "$2\r\n30")
+	exectest.Expect(t, b, s, "GET k", "$2\r\n30")
 }
 
 // Bytes that a script only passes through are charged once.
@@ -82,22 +83,22 @@ func TestScriptsPayBytesOnce(t *testing.T) {
 	b := commandtest.New(t)
 	clock(b)
 	s := b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{InBytesPerSecond: hard(10_000), OutBytesPerSecond: hard(10_000)})
+	exectest.SetLimits(t, b, &atollpb.Limits{InBytesPerSecond: exectest.HardLimit(10_000), OutBytesPerSecond: exectest.HardLimit(10_000)})
 	b.Do(t, s, "EVAL", "redis.call('set','k',ARGV[1]) return redis.call('get','k')", "1", "k", strings.Repeat("v", 8000))
-	expect(t, b, s, "STRLEN k", ":8000")
+	exectest.Expect(t, b, s, "STRLEN k", ":8000")
 }
 
 // Rate limits apply on the client's node, so a forwarded script is charged on the replica.
 func TestForwardedScriptsPayAtTheReplica(t *testing.T) {
-	primary, replica, _ := pair(t)
+	primary, replica, _ := exectest.NewForwardingPair(t)
 	for _, b := range []*commandtest.Bench{primary, replica} {
 		clock(b)
-		bound(t, b, &atollpb.Limits{CommandsPerSecond: hard(10)})
+		exectest.SetLimits(t, b, &atollpb.Limits{CommandsPerSecond: exectest.HardLimit(10)})
 	}
 	s := replica.Session(t, commandtest.AWriteSecret)
 	if got := replica.Do(t, s, "EVAL", "for i=1,30 do redis.call('incr','k') end return 1", "1", "k"); got != ":1\r\n" {
 		t.Fatalf("the script answered %q", got)
 	}
-	expect(t, replica, s, "GET k", "-LIMIT commands per second")
-	expect(t, primary, primary.Session(t, commandtest.AWriteSecret), "GET k", "$2\r\n30")
+	exectest.Expect(t, replica, s, "GET k", "-LIMIT commands per second")
+	exectest.Expect(t, primary, primary.Session(t, commandtest.AWriteSecret), "GET k", "$2\r\n30")
 }

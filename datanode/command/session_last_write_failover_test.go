@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
@@ -20,10 +21,10 @@ func TestApplyTimeoutIsScaled(t *testing.T) {
 			return nil
 		}
 		s := b.Session(t, commandtest.AWriteSecret)
-		expect(t, b, s, "SET k v", "+OK")
+		exectest.Expect(t, b, s, "SET k v", "+OK")
 		b.Node.Stalled = make(chan struct{}, 1)
 		began := time.Now()
-		expect(t, b, s, "GET k", "-ERR this replica has not applied")
+		exectest.Expect(t, b, s, "GET k", "-ERR this replica has not applied")
 		if waited := time.Since(began); waited != 25*time.Second {
 			t.Errorf("the read has waited for %v", waited)
 		}
@@ -32,9 +33,9 @@ func TestApplyTimeoutIsScaled(t *testing.T) {
 
 func TestWaitingReadNoticesALostWrite(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		primary, replica := newReplicaAndPrimary(t)
+		primary, replica := exectest.NewReplicaAndPrimary(t)
 		s := replica.Session(t, commandtest.AWriteSecret)
-		expect(t, replica, s, "SET k v", "+OK")
+		exectest.Expect(t, replica, s, "SET k v", "+OK")
 		replica.Node.Stalled = make(chan struct{}, 1)
 		reply := make(chan string)
 		go func() { reply <- replica.Do(t, s, "GET", "k") }()
@@ -50,7 +51,7 @@ func TestWaitingReadNoticesALostWrite(t *testing.T) {
 func TestReadDuringAPromotion(t *testing.T) {
 	_, replica := laggingPair(t)
 	s := replica.Session(t, commandtest.AWriteSecret)
-	expect(t, replica, s, "SET k v", "+OK")
+	exectest.Expect(t, replica, s, "SET k v", "+OK")
 	replica.Node.SetReplica(false)
-	expect(t, replica, s, "GET k", "$1\r\nv")
+	exectest.Expect(t, replica, s, "GET k", "$1\r\nv")
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -33,14 +34,14 @@ func TestWaitAfterAFailover(t *testing.T) {
 	for kept, want := range []string{"-MAYBE a failover", ":1"} {
 		for _, between := range [][]string{nil, {"SET k w", "+OK"}} {
 			for at := range 2 {
-				primary, replica := newReplicaAndPrimary(t)
+				primary, replica := exectest.NewReplicaAndPrimary(t)
 				primary.Node.SetReplicaAcks(1, 1)
 				b := []*commandtest.Bench{primary, replica}[at]
 				s := b.Session(t, commandtest.AWriteSecret)
-				expect(t, b, s, "SET k v", "+OK")
+				exectest.Expect(t, b, s, "SET k v", "+OK")
 				nextEpoch(t, primary.Node.Data.Applied().Index+uint64(kept), primary, replica)
-				expect(t, b, s, between...)
-				expect(t, b, s, "WAIT 1 0", want, "WAIT 1 0", ":1")
+				exectest.Expect(t, b, s, between...)
+				exectest.Expect(t, b, s, "WAIT 1 0", want, "WAIT 1 0", ":1")
 			}
 		}
 	}
@@ -48,9 +49,9 @@ func TestWaitAfterAFailover(t *testing.T) {
 
 // TestReadAfterALostWrite: a read on a replica waits for the session's writes that survived a failover, and not for the lost ones.
 func TestReadAfterALostWrite(t *testing.T) {
-	primary, replica := newReplicaAndPrimary(t)
+	primary, replica := exectest.NewReplicaAndPrimary(t)
 	s := replica.Session(t, commandtest.AWriteSecret)
-	expect(t, replica, s, "SET k v", "+OK", "SET k w", "+OK")
+	exectest.Expect(t, replica, s, "SET k v", "+OK", "SET k w", "+OK")
 	last := primary.Node.Data.Applied().Index
 	nextEpoch(t, last, primary, replica)
 	replica.Do(t, s, "GET", "k")
@@ -64,7 +65,7 @@ func TestRetriedTransactionKeepsWatches(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Minute})
 		s, reply := b.Session(t, commandtest.AWriteSecret), make(chan string)
-		expect(t, b, s, "SET k v PX 1000", "+OK", "WATCH k", "+OK", "MULTI", "+OK", "UNWATCH", "+QUEUED", "SET k w", "+QUEUED")
+		exectest.Expect(t, b, s, "SET k v PX 1000", "+OK", "WATCH k", "+OK", "MULTI", "+OK", "UNWATCH", "+QUEUED", "SET k w", "+QUEUED")
 		b.Node.Data.StopWrites(store.Quiesced)
 		go func() { reply <- b.Do(t, s, "EXEC") }()
 		time.Sleep(2 * time.Second) // the key expires meanwhile
@@ -78,21 +79,21 @@ func TestRetriedTransactionKeepsWatches(t *testing.T) {
 // TestReadOnAFormerPrimary: a node that still has lost entries doesn't mistake one of them for the session's write.
 func TestReadOnAFormerPrimary(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		primary, former := newReplicaAndPrimary(t)
+		primary, former := exectest.NewReplicaAndPrimary(t)
 		former.Node.SetReplica(false)
 		for range 5 {
-			expect(t, former, former.Session(t, commandtest.AWriteSecret), "INCR k", ":")
+			exectest.Expect(t, former, former.Session(t, commandtest.AWriteSecret), "INCR k", ":")
 		}
 		former.Node.SetReplica(true)
 		nextEpoch(t, primary.Node.Data.Applied().Index+1, primary, former)
-		expect(t, former, former.Session(t, commandtest.AWriteSecret), "SET k new", "+OK", "GET k", "-ERR this replica has not applied")
+		exectest.Expect(t, former, former.Session(t, commandtest.AWriteSecret), "SET k new", "+OK", "GET k", "-ERR this replica has not applied")
 	})
 }
 
 // TestWriteThatChangesNothing: the reply to a no-op write may name an old entry. The next read must still wait for the session's earlier
 // write.
 func TestWriteThatChangesNothing(t *testing.T) {
-	_, replica := newReplicaAndPrimary(t)
+	_, replica := exectest.NewReplicaAndPrimary(t)
 	replica.Node.OnForward = func(_ command.ForwardOrigin, _ [][][]byte, reply func(command.ForwardReply)) error {
 		reply(command.ForwardReply{RESP: []byte("+OK\r\n"), Index: 100, Epoch: 1})
 		reply(command.ForwardReply{RESP: []byte(":0\r\n"), Index: 5, Epoch: 1})
@@ -106,10 +107,10 @@ func TestWriteThatChangesNothing(t *testing.T) {
 
 // laggingPair returns a primary and a replica that applies the log only when a command waits for it.
 func laggingPair(t *testing.T) (primary, replica *commandtest.Bench) {
-	primary, replica = newReplicaAndPrimary(t)
+	primary, replica = exectest.NewReplicaAndPrimary(t)
 	replica.Node.Data.StopWrites(store.Replica)
 	replica.Node.OnWaitApplied = func(uint64) error {
-		shipLog(t, primary.Node.Data, replica.Node.Data)
+		exectest.ShipLog(t, primary.Node.Data, replica.Node.Data)
 		return nil
 	}
 	return primary, replica
@@ -131,14 +132,14 @@ func TestReadAfterAnotherConnectionsWrite(t *testing.T) {
 			{"KEYS k", "*1"},
 		} {
 			primary, replica := laggingPair(t)
-			expect(t, primary, primary.Session(t, commandtest.AWriteSecret), "RPUSH source v v", ":2")
+			exectest.Expect(t, primary, primary.Session(t, commandtest.AWriteSecret), "RPUSH source v v", ":2")
 			reader := replica.Session(t, commandtest.AReadSecret)
-			expect(t, replica, replica.Session(t, commandtest.AWriteSecret), write...)
-			expect(t, replica, replica.Session(t, commandtest.BWriteSecret), "GET k", "$-1")
+			exectest.Expect(t, replica, replica.Session(t, commandtest.AWriteSecret), write...)
+			exectest.Expect(t, replica, replica.Session(t, commandtest.BWriteSecret), "GET k", "$-1")
 			if len(replica.Node.WaitedFor) > 0 {
 				t.Errorf("another namespace has waited for %v", write)
 			}
-			expect(t, replica, reader, read...)
+			exectest.Expect(t, replica, reader, read...)
 		}
 	}
 }
@@ -148,20 +149,20 @@ func TestSteadyWriterStarvesNoReader(t *testing.T) {
 	primary, replica := laggingPair(t)
 	writer := replica.Session(t, commandtest.AWriteSecret)
 	replica.Node.OnWaitApplied = func(uint64) error {
-		if shipLog(t, primary.Node.Data, replica.Node.Data); len(replica.Node.WaitedFor) < 10 {
+		if exectest.ShipLog(t, primary.Node.Data, replica.Node.Data); len(replica.Node.WaitedFor) < 10 {
 			replica.Do(t, writer, "INCR", "n")
 		}
 		return nil
 	}
-	expect(t, replica, writer, "INCR n", ":1")
-	expect(t, replica, replica.Session(t, commandtest.AWriteSecret), "GET n", "$1\r\n1", "GET n", "$1\r\n2")
+	exectest.Expect(t, replica, writer, "INCR n", ":1")
+	exectest.Expect(t, replica, replica.Session(t, commandtest.AWriteSecret), "GET n", "$1\r\n1", "GET n", "$1\r\n2")
 }
 
 // TestBatcherRefusesStaleReads: a cross-connection batch can't wait, so it takes a read only once the write is applied.
 func TestBatcherRefusesStaleReads(t *testing.T) {
 	primary, replica := laggingPair(t)
 	reader := replica.Session(t, commandtest.AWriteSecret)
-	expect(t, replica, replica.Session(t, commandtest.AWriteSecret), "SET k v", "+OK")
+	exectest.Expect(t, replica, replica.Session(t, commandtest.AWriteSecret), "SET k v", "+OK")
 	batcher := replica.Executor.NewBatcher()
 	if !batcher.Begin() {
 		t.Fatal("no store handle")
@@ -170,7 +171,7 @@ func TestBatcherRefusesStaleReads(t *testing.T) {
 		t.Error("the read has joined a batch before the write was applied")
 	}
 	batcher.End()
-	shipLog(t, primary.Node.Data, replica.Node.Data)
+	exectest.ShipLog(t, primary.Node.Data, replica.Node.Data)
 	if got := executeShared(t, batcher, []*command.Session{reader}, [][]redcon.Command{pipelineOf("GET k")}); got[0] != "$1\r\nv\r\n" {
 		t.Errorf("GET: %q", got)
 	}
@@ -183,25 +184,25 @@ func TestReadsWithoutAPrimary(t *testing.T) {
 	writer, reader, linked := replica.Session(t, commandtest.AWriteSecret), replica.Session(t, commandtest.AWriteSecret), true
 	replica.Node.OnFacts = func(f *command.Facts) { f.SourceUp = linked }
 	replica.Node.OnWaitApplied = func(uint64) error { return context.DeadlineExceeded }
-	expect(t, replica, writer, "SET k v", "+OK")
-	expect(t, replica, reader, "GET k", notApplied, "GET k", notApplied)
+	exectest.Expect(t, replica, writer, "SET k v", "+OK")
+	exectest.Expect(t, replica, reader, "GET k", notApplied, "GET k", notApplied)
 	linked = false
-	expect(t, replica, reader, "GET k", notApplied, "GET k", "$-1")
-	expect(t, replica, writer, "GET k", notApplied)
+	exectest.Expect(t, replica, reader, "GET k", notApplied, "GET k", "$-1")
+	exectest.Expect(t, replica, writer, "GET k", notApplied)
 }
 
 // TestWriteThatChangesNothingInANewEpoch: such a write doesn't hide a write that has survived from the epoch before.
 func TestWriteThatChangesNothingInANewEpoch(t *testing.T) {
-	primary, replica := newReplicaAndPrimary(t)
+	primary, replica := exectest.NewReplicaAndPrimary(t)
 	writer := replica.Session(t, commandtest.AWriteSecret)
-	expect(t, replica, writer, "SET k v", "+OK", "SET k w", "+OK")
+	exectest.Expect(t, replica, writer, "SET k v", "+OK", "SET k w", "+OK")
 	last := primary.Node.Data.Applied().Index
 	nextEpoch(t, last+1, primary, replica)
 	replica.Node.OnForward = func(_ command.ForwardOrigin, _ [][][]byte, reply func(command.ForwardReply)) error {
 		reply(command.ForwardReply{RESP: []byte(":0\r\n"), Index: 1, Epoch: 101})
 		return nil
 	}
-	expect(t, replica, writer, "SETNX b x", ":0")
+	exectest.Expect(t, replica, writer, "SETNX b x", ":0")
 	replica.Do(t, replica.Session(t, commandtest.AWriteSecret), "GET", "k")
 	if !slices.Equal(replica.Node.WaitedFor, []uint64{last}) {
 		t.Errorf("the read waited for entries %d, want %d", replica.Node.WaitedFor, last)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 )
 
 func TestHelloChangesAllOrNothing(t *testing.T) {
@@ -16,7 +17,7 @@ func TestHelloChangesAllOrNothing(t *testing.T) {
 	if got := b.Do(t, s, "HELLO", "3", "AUTH", "default", commandtest.BWriteSecret, "SETNAME", "a b"); got != refusal {
 		t.Errorf("got %q", got)
 	}
-	play(t, b, s, []exchange{
+	exectest.Play(t, b, s, []exectest.Exchange{
 		{"NAMESPACE CURRENT", "$1\r\na\r\n"},
 		{"GET nokey", "$-1\r\n"},
 		{"HELLO 3 SETNAME x FOO", "-ERR Syntax error in HELLO option 'FOO'\r\n"},
@@ -32,7 +33,7 @@ func TestClientNames(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	long := strings.Repeat("n", 4097)
-	play(t, b, s, []exchange{
+	exectest.Play(t, b, s, []exectest.Exchange{
 		{"CLIENT SETNAME " + long[1:], "+OK\r\n"},
 		{"CLIENT SETNAME " + long, "-ERR Client names cannot be longer than 4096 bytes.\r\n"},
 		{"CLIENT SETINFO lib-name " + long, "-ERR lib-name cannot be longer than 4096 bytes.\r\n"},
@@ -45,13 +46,13 @@ func TestNamespaceNames(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AdminSecret)
 	for _, line := range []string{"NAMESPACE ADD \xff s", "NAMESPACE SET \xff s", "NAMESPACE DEL \xff"} {
-		play(t, b, s, []exchange{{line, "-ERR name is not valid UTF-8\r\n"}})
+		exectest.Play(t, b, s, []exectest.Exchange{{line, "-ERR name is not valid UTF-8\r\n"}})
 	}
-	play(t, b, s, []exchange{
+	exectest.Play(t, b, s, []exectest.Exchange{
 		{"NAMESPACE ADD * s", "-ERR the name of a namespace cannot be '*'\r\n"},
 		{"NAMESPACE ADD default s", "-ERR the name of a namespace cannot be 'default'\r\n"},
 	})
-	play(t, b, s, []exchange{{"NAMESPACE DEL default", "-ERR forbidden to delete the default namespace\r\n"}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"NAMESPACE DEL default", "-ERR forbidden to delete the default namespace\r\n"}})
 	if len(b.Node.Calls) != 0 {
 		t.Errorf("the leader was asked: %v", b.Node.Calls)
 	}
@@ -93,14 +94,14 @@ func TestP6StrongerSessions(t *testing.T) {
 			t.Errorf("INFO shows %q", got)
 		}
 	}
-	play(t, b, admin, []exchange{{"CLIENT KILL USER t-a-ro TYPE pubsub", ":0\r\n"}})
-	play(t, b, write, []exchange{
+	exectest.Play(t, b, admin, []exectest.Exchange{{"CLIENT KILL USER t-a-ro TYPE pubsub", ":0\r\n"}})
+	exectest.Play(t, b, write, []exectest.Exchange{
 		{"CLIENT KILL USER nobody", "-ERR No such user 'nobody'\r\n"},
 		{"CLIENT KILL USER t-b-rw", "-ERR No such user 't-b-rw'\r\n"},
 		{"CLIENT KILL USER t-a-ro TYPE pubsub", ":0\r\n"},
 		{"CLIENT KILL USER default", ":0\r\n"},
 	})
-	play(t, b, open, []exchange{{"CLIENT KILL USER t-admin", "-ERR No such user 't-admin'\r\n"}})
+	exectest.Play(t, b, open, []exectest.Exchange{{"CLIENT KILL USER t-admin", "-ERR No such user 't-admin'\r\n"}})
 }
 
 // TestKillByNothingEndsNobody sends CLIENT KILL with an empty argument, as a shell script with an unset variable would.
@@ -129,14 +130,14 @@ func TestKillByNothingEndsNobody(t *testing.T) {
 }
 
 func TestConnectionsAreCountedOnce(t *testing.T) {
-	primary, replica, _ := pair(t)
+	primary, replica, _ := exectest.NewForwardingPair(t)
 	s := replica.Session(t, commandtest.AWriteSecret)
 	for range 5 {
-		play(t, replica, s, []exchange{{"SET k v", "+OK\r\n"}})
+		exectest.Play(t, replica, s, []exectest.Exchange{{"SET k v", "+OK\r\n"}})
 	}
 	p := primary.Session(t, commandtest.AWriteSecret)
 	for range 3 {
-		play(t, primary, p, []exchange{{"RESET", "+RESET\r\n"}, {"AUTH " + commandtest.AWriteSecret, "+OK\r\n"}})
+		exectest.Play(t, primary, p, []exectest.Exchange{{"RESET", "+RESET\r\n"}, {"AUTH " + commandtest.AWriteSecret, "+OK\r\n"}})
 	}
 	if got := primary.Do(t, p, "INFO", "namespace"); !strings.Contains(got, "namespace_connections:1\r\n") {
 		t.Errorf("got %q", got)
@@ -153,7 +154,7 @@ func TestReplicaReadOnlySetting(t *testing.T) {
 		b := commandtest.NewWith(t, command.All(), command.Limits{ForwardWrites: forward})
 		s := b.Session(t, commandtest.AWriteSecret)
 		value := "$" + map[string]string{"no": "2", "yes": "3"}[want] + "\r\n" + want + "\r\n"
-		play(t, b, s, []exchange{
+		exectest.Play(t, b, s, []exectest.Exchange{
 			{"CONFIG GET replica-read-only", "*2\r\n$17\r\nreplica-read-only\r\n" + value},
 			{"CONFIG GET slave-read-only", "*2\r\n$15\r\nslave-read-only\r\n" + value},
 		})

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/command/internal/shard/route"
 	"github.com/atolldb/atoll/internal/admin/shardcheck"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
@@ -68,8 +69,8 @@ func TestDryRunPredictsRefusals(t *testing.T) {
 			defer u.collect()
 			return u.b.Pipeline(t, u.b.Session(t, commandtest.AWriteSecret), request...)
 		}
-		for _, request := range append(requestsOfEveryCommand(command.All()), words("WATCH a", "WATCH b"), words("MULTI", "GET a", "GET b", "EXEC")) {
-			expect(t, sharded.b, observer, "CONFIG RESETSTAT", "+OK")
+		for _, request := range append(requestsOfEveryCommand(command.All()), exectest.Words("WATCH a", "WATCH b"), exectest.Words("MULTI", "GET a", "GET b", "EXEC")) {
+			exectest.Expect(t, sharded.b, observer, "CONFIG RESETSTAT", "+OK")
 			send(single, request)
 			reply := send(sharded, request)
 			refused := strings.Contains(reply, "CROSSSLOT") || strings.Contains(reply, " shard")
@@ -95,7 +96,7 @@ func TestDryRunNamesCommandsAndClients(t *testing.T) {
 	u := newUses(t)
 	s := u.b.Session(t, commandtest.AWriteSecret)
 	u.b.Do(t, s, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('peek', function() return redis.call('get', 'secret') end)")
-	u.b.Pipeline(t, s, words("CLIENT SETNAME mailer", "CLIENT SETINFO LIB-NAME redis-rb", "MULTI", "SADD secret 1", "LPUSH q 1", "LPUSH q 2", "EXEC",
+	u.b.Pipeline(t, s, exectest.Words("CLIENT SETNAME mailer", "CLIENT SETINFO LIB-NAME redis-rb", "MULTI", "SADD secret 1", "LPUSH q 1", "LPUSH q 2", "EXEC",
 		"BRPOP q r 1", "BRPOP q r 1", "FCALL peek 0", "FT._LIST", "MULTI", "GET a", "HELLO 2", "EXEC")...)
 	got := strings.Join(shardcheck.Describe(new(u.dryRun(commandtest.AID))), "\n")
 	for _, want := range []string{

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 )
 
@@ -25,7 +26,7 @@ func TestRemovedAgainInOneTransaction(t *testing.T) {
 	if got := b.Do(t, s, "EXEC"); got != want {
 		t.Fatalf("got %.200q, want %q", got, want)
 	}
-	expect(t, b, s, "XLEN t", ":1", "XRANGE t - +", "*1\r\n", "GETRANGE large 3 8", "$6\r\nwwyyww", "GETRANGE copy -2 -1", "$2\r\nwx", "STRLEN large", ":3145729")
+	exectest.Expect(t, b, s, "XLEN t", ":1", "XRANGE t - +", "*1\r\n", "GETRANGE large 3 8", "$6\r\nwwyyww", "GETRANGE copy -2 -1", "$2\r\nwx", "STRLEN large", ":3145729")
 	if err := datatypetest.Check(b.Node.Data, commandtest.AID, 0); err != nil {
 		t.Error(err)
 	}
@@ -41,7 +42,7 @@ func TestMovedInOneTransaction(t *testing.T) {
 	b.Do(t, s, "SET", "tmp", strings.Repeat("w", size))
 	b.Do(t, s, "RENAME", "tmp", "k")
 	b.Do(t, s, "EXEC")
-	expect(t, b, s, "STRLEN k", fmt.Sprint(":", size), "EXISTS tmp", ":0")
+	exectest.Expect(t, b, s, "STRLEN k", fmt.Sprint(":", size), "EXISTS tmp", ":0")
 	if n := b.Node.Data.Log().State().EndOffset - before; n > size+size/4 {
 		t.Errorf("%d bytes went into the log", n)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 )
 
 var callTimes = regexp.MustCompile(`usec=\d+,usec_per_call=[\d.]+,`)
@@ -18,7 +19,7 @@ func TestCommandStatsAsRedis(t *testing.T) {
 	dial := compare.Redis(t)
 	for _, secret := range []string{commandtest.AWriteSecret, commandtest.AdminSecret} {
 		b := commandtest.New(t)
-		ours, theirs := &memoryServer{tb: t, bench: b, session: b.Session(t, secret)}, dial()
+		ours, theirs := &exectest.MemoryServer{TB: t, Bench: b, Session: b.Session(t, secret)}, dial()
 		stats := func(s compare.Conn) []string {
 			t.Helper()
 			v, err := s.Do([]string{"INFO", "commandstats"})

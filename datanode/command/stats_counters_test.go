@@ -11,25 +11,9 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
-
-var lookupCounters = []string{"keyspace_hits", "keyspace_misses"}
-
-// infoOf returns fields of INFO stats.
-func infoOf(c compare.Conn, fields ...string) (string, error) {
-	replies, err := c.Do([]string{"INFO", "stats"})
-	if err != nil {
-		return "", err
-	}
-	var found []string
-	for line := range strings.Lines(replies[0].Text) {
-		if name, _, _ := strings.Cut(line, ":"); slices.Contains(fields, name) {
-			found = append(found, strings.TrimSpace(line))
-		}
-	}
-	return strings.Join(found, " "), nil
-}
 
 // lookupLines calls each command that has keys. K is replaced by a key of each type in turn.
 var lookupLines = []string{
@@ -99,8 +83,8 @@ var newerLookupLines = map[string]string{
 func TestKeyspaceHitsAsRedis(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	redis := compare.Redis(t)()
-	m := &memoryServer{tb: t, bench: commandtest.New(t)}
-	m.session = m.bench.Session(t, commandtest.AWriteSecret)
+	m := &exectest.MemoryServer{TB: t, Bench: commandtest.New(t)}
+	m.Session = m.Bench.Session(t, commandtest.AWriteSecret)
 	for _, c := range []compare.Conn{m, redis} {
 		code := "#!lua name=l\nredis.register_function{function_name='get',callback=function(k) return redis.call('GET',k[1]) end,flags={'no-writes'}}"
 		if replies, err := c.Do([]string{"FUNCTION", "LOAD", code}); err != nil || replies[0].Text != "l" {
@@ -124,7 +108,7 @@ func TestKeyspaceHitsAsRedis(t *testing.T) {
 				}
 				_, err := c.Do([]string{"FLUSHALL"}, []string{"SET", "s", "12"}, []string{"HSET", "h", "f", "v"}, []string{"ZADD", "z", "1", "a"}, []string{"RPUSH", "l", "a", "b"}, []string{"SADD", "c", "a", "b"}, []string{"XADD", "e", "1-1", "f", "v"}, []string{"XGROUP", "CREATE", "e", "g", "0"}, []string{"PFADD", "p", "a"}, []string{"CONFIG", "RESETSTAT"}, words)
 				if err == nil {
-					texts[i], err = infoOf(c, lookupCounters...)
+					texts[i], err = exectest.InfoOf(c, exectest.LookupCounters...)
 				}
 				if err != nil {
 					t.Fatal(err)
@@ -158,10 +142,10 @@ func TestKeyspaceHitsAsRedis(t *testing.T) {
 func TestExpiredKeys(t *testing.T) {
 	redis := compare.Redis(t)()
 	b := commandtest.New(t)
-	m := &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}
-	admin := &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AdminSecret)}
-	other := &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.BWriteSecret)}
-	fields := append(slices.Clone(lookupCounters), "expired_keys")
+	m := &exectest.MemoryServer{TB: t, Bench: b, Session: b.Session(t, commandtest.AWriteSecret)}
+	admin := &exectest.MemoryServer{TB: t, Bench: b, Session: b.Session(t, commandtest.AdminSecret)}
+	other := &exectest.MemoryServer{TB: t, Bench: b, Session: b.Session(t, commandtest.BWriteSecret)}
+	fields := append(slices.Clone(exectest.LookupCounters), "expired_keys")
 	want := "expired_keys:6 keyspace_hits:1 keyspace_misses:2"
 	for _, c := range []compare.Conn{redis, m} {
 		lines := [][]string{{"CONFIG", "RESETSTAT"}, {"SET", "stays", "v"}}
@@ -178,7 +162,7 @@ func TestExpiredKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
-			got, err := infoOf(c, fields...)
+			got, err := exectest.InfoOf(c, fields...)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -190,10 +174,10 @@ func TestExpiredKeys(t *testing.T) {
 			}
 		}
 	}
-	if got, err := infoOf(admin, fields...); err != nil || got != want {
+	if got, err := exectest.InfoOf(admin, fields...); err != nil || got != want {
 		t.Errorf("the node has %s, %v", got, err)
 	}
-	if got, err := infoOf(other, fields...); err != nil || got != "expired_keys:0 keyspace_hits:0 keyspace_misses:0" {
+	if got, err := exectest.InfoOf(other, fields...); err != nil || got != "expired_keys:0 keyspace_hits:0 keyspace_misses:0" {
 		t.Errorf("another namespace has %s, %v", got, err)
 	}
 }
@@ -201,26 +185,26 @@ func TestExpiredKeys(t *testing.T) {
 // TestResetStat: CONFIG RESETSTAT resets only the caller's statistics.
 func TestResetStat(t *testing.T) {
 	b := commandtest.New(t)
-	var servers []*memoryServer
+	var servers []*exectest.MemoryServer
 	for _, secret := range []string{commandtest.AdminSecret, commandtest.AWriteSecret, commandtest.BWriteSecret} {
-		m := &memoryServer{tb: t, bench: b, session: b.Session(t, secret)}
+		m := &exectest.MemoryServer{TB: t, Bench: b, Session: b.Session(t, secret)}
 		servers = append(servers, m)
-		b.Pipeline(t, m.session, []string{"GET", "k"}, []string{"HGET"}, []string{"PING"})
+		b.Pipeline(t, m.Session, []string{"GET", "k"}, []string{"HGET"}, []string{"PING"})
 	}
 	admin, a, other := servers[0], servers[1], servers[2]
 	expect := func(c compare.Conn, want string) {
 		t.Helper()
-		if got, err := infoOf(c, "total_connections_received", "total_commands_processed", "total_error_replies", "keyspace_misses"); err != nil || got != want {
+		if got, err := exectest.InfoOf(c, "total_connections_received", "total_commands_processed", "total_error_replies", "keyspace_misses"); err != nil || got != want {
 			t.Errorf("%s, want %s (%v)", got, want, err)
 		}
 	}
 	expect(a, "total_connections_received:1 total_commands_processed:3 total_error_replies:1 keyspace_misses:1")
 	expect(admin, "total_connections_received:3 total_commands_processed:10 total_error_replies:3 keyspace_misses:3")
-	b.Do(t, a.session, "CONFIG", "RESETSTAT")
+	b.Do(t, a.Session, "CONFIG", "RESETSTAT")
 	expect(a, "total_connections_received:0 total_commands_processed:1 total_error_replies:0 keyspace_misses:0")
 	expect(admin, "total_connections_received:3 total_commands_processed:13 total_error_replies:3 keyspace_misses:3")
-	b.Do(t, admin.session, "CONFIG", "RESETSTAT")
-	if got := b.Do(t, admin.session, "INFO", "errorstats"); !strings.HasSuffix(got, "# Errorstats\r\n\r\n") {
+	b.Do(t, admin.Session, "CONFIG", "RESETSTAT")
+	if got := b.Do(t, admin.Session, "INFO", "errorstats"); !strings.HasSuffix(got, "# Errorstats\r\n\r\n") {
 		t.Errorf("the errors are %q", got)
 	}
 	expect(admin, "total_connections_received:0 total_commands_processed:2 total_error_replies:0 keyspace_misses:0")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -55,7 +56,7 @@ func (u *uses) addNamespaces(n int) {
 	u.t.Helper()
 	u.addEmptyNamespaces(n)
 	for i := range n {
-		expect(u.t, u.b, u.b.Session(u.t, fmt.Sprint("secret", i)), "SET k v", "+OK")
+		exectest.Expect(u.t, u.b, u.b.Session(u.t, fmt.Sprint("secret", i)), "SET k v", "+OK")
 	}
 }
 
@@ -77,9 +78,9 @@ func TestUsageReportsChanges(t *testing.T) {
 	u := newUses(t)
 	b := u.b
 	s := b.Session(t, commandtest.AWriteSecret)
-	bound(t, b, &atollpb.Limits{Keys: &atollpb.Limit{Soft: 2, Hard: 4}, ValueBytes: &atollpb.Limit{Soft: 10}, CommandsPerSecond: &atollpb.Limit{Soft: 5}})
+	exectest.SetLimits(t, b, &atollpb.Limits{Keys: &atollpb.Limit{Soft: 2, Hard: 4}, ValueBytes: &atollpb.Limit{Soft: 10}, CommandsPerSecond: &atollpb.Limit{Soft: 5}})
 	u.collect()
-	expect(t, b, s, "MSET a 1 b 2 c 3 d 4", "+OK", "SET e 1", "-LIMIT keys:", "SET f "+strings.Repeat("v", 20), "-LIMIT keys:", "GET a", "$1",
+	exectest.Expect(t, b, s, "MSET a 1 b 2 c 3 d 4", "+OK", "SET e 1", "-LIMIT keys:", "SET f "+strings.Repeat("v", 20), "-LIMIT keys:", "GET a", "$1",
 		"GET a", "$1", "GET a", "$1", "GET a", "$1", "DEL d", ":1")
 	u.collect()
 	a, token := u.spaces[commandtest.AID], u.tokens["t-a-rw"]
@@ -107,12 +108,12 @@ func TestUsageReportsChanges(t *testing.T) {
 // A cache is meant to be full, so only a soft limit without a hard limit above it is reported.
 func TestUsageOfACache(t *testing.T) {
 	u := newUses(t)
-	settle(t, u.b, func(a *atollpb.Namespace) {
+	exectest.ChangeNamespace(t, u.b, func(a *atollpb.Namespace) {
 		a.Eviction = atollpb.EvictionPolicy_EVICTION_POLICY_ALLKEYS_LRU
 		a.Limits = &atollpb.Limits{Keys: &atollpb.Limit{Soft: 2, Hard: 100}, Bytes: &atollpb.Limit{Soft: 2}}
 	})
 	u.collect()
-	expect(t, u.b, u.b.Session(t, commandtest.AWriteSecret), "MSET a 1 b 2 c 3", "+OK")
+	exectest.Expect(t, u.b, u.b.Session(t, commandtest.AWriteSecret), "MSET a 1 b 2 c 3", "+OK")
 	u.collect()
 	if a := u.spaces[commandtest.AID]; a.GetKeys() != 3 || !slices.Equal(a.GetOverSoft(), []string{"bytes"}) {
 		t.Errorf("the namespace: %v", a)
@@ -124,9 +125,9 @@ func TestUsageOfIdleNamespaces(t *testing.T) {
 	u := newUses(t)
 	b := u.b
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "MSET a 1 b 2 c 3", "+OK")
+	exectest.Expect(t, b, s, "MSET a 1 b 2 c 3", "+OK")
 	restarted := commandtest.NewOver(t, b.Node.Data)
-	bound(t, restarted, &atollpb.Limits{Keys: &atollpb.Limit{Soft: 2}})
+	exectest.SetLimits(t, restarted, &atollpb.Limits{Keys: &atollpb.Limit{Soft: 2}})
 	u.b, u.u = restarted, command.NewUsage(restarted.Executor)
 	u.collect()
 	u.collect()
@@ -182,7 +183,7 @@ func TestUsageForgetsNamespaces(t *testing.T) {
 			Namespaces: []*atollpb.Namespace{{Id: id, Name: fmt.Sprint("n", i), State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE}},
 			Tokens:     []*atollpb.Token{commandtest.Token(fmt.Sprint("t", i), id, secret, atollpb.Role_ROLE_READ_WRITE)}})
 		s := b.Session(t, secret)
-		expect(t, b, s, "SET k v", "+OK")
+		exectest.Expect(t, b, s, "SET k v", "+OK")
 		u.collect()
 		v = b.Node.Views.Current()
 		gone := b.InstallView(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{fmt.Sprint("t", i)},
@@ -241,7 +242,7 @@ func TestUsageReportsActivityOnce(t *testing.T) {
 	}
 	for range rounds {
 		for _, s := range sessions {
-			expect(t, u.b, s, "EXISTS k k missing", ":2")
+			exectest.Expect(t, u.b, s, "EXISTS k k missing", ":2")
 		}
 		collect()
 	}

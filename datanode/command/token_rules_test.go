@@ -9,123 +9,76 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/command/internal/handler/reference"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )
 
-const (
-	appSecret    = "app-secret"
-	exampleRules = "-@dangerous ~cache:* %R~config:* &events.*"
-
-	deniedCommand = "-NOPERM this user has no permissions to run the '"
-	deniedKey     = "-NOPERM this user has no permissions to access one of the keys"
-	deniedChannel = "-NOPERM this user has no permissions to access one of the channels"
-	deniedAllKeys = "-NOPERM this user has no permissions to access all keys"
-
-	deniedInScript = "-ERR ACL failure in script: this user has no permissions to "
-)
-
-func appToken(id string, namespace uint64, secret, rules string) *atollpb.Token {
-	token := commandtest.Token(id, namespace, secret, atollpb.Role_ROLE_READ_WRITE)
-	token.User, token.Rules = "app", rules
-	return token
-}
-
-// setRules installs a view in which namespace a has the token t-app with the user name app, and closes the sessions that a
-// node would close.
-func setRules(tb testing.TB, b *commandtest.Bench, rules string, more ...*atollpb.Token) {
-	f := commandtest.FullView(b.Node.Views.Current().Revision() + 1)
-	f.Tokens = append(append(f.Tokens, appToken("t-app", commandtest.AID, appSecret, rules)), more...)
-	b.Executor.CloseRevokedSessions(b.InstallView(tb, f), []uint64{commandtest.AID}, time.Now())
-}
-
-// withRules returns a node, a session whose token has the rules, and a session of the same namespace without rules.
-func withRules(tb testing.TB, rules string) (b *commandtest.Bench, s, free *command.Session) {
-	b = commandtest.New(tb)
-	setRules(tb, b, rules)
-	return b, b.Session(tb, appSecret), b.Session(tb, commandtest.AWriteSecret)
-}
-
-// aclLogOf returns the given fields of each entry of ACL LOG, as one line for each entry.
-func aclLogOf(t *testing.T, c compare.Conn, fields ...string) (lines []string) {
-	for _, entry := range answer(t, c, "ACL", "LOG", "100").List {
-		var values []string
-		for pair := range slices.Chunk(entry.List, 2) {
-			if slices.Contains(fields, pair[0].Text) {
-				values = append(values, pair[1].Text)
-			}
-		}
-		lines = append(lines, strings.Join(values, " "))
-	}
-	return lines
-}
-
 func TestRulesNarrowTheRole(t *testing.T) {
-	b, s, free := withRules(t, exampleRules)
-	expect(t, b, s, "SET cache:1 v", "+OK", "GET config:1", "$-1", "PUBLISH events.a m", ":0", "SET config:1 v", deniedKey, "MSET cache:2 v other v", deniedKey,
-		"FLUSHALL", deniedCommand, "UNFLUSH", deniedCommand, "IMPORT END x", deniedCommand, "PUBLISH other m", deniedChannel, "ACL WHOAMI", "$3\r\napp")
-	expect(t, b, free, "DBSIZE", ":1")
-	setRules(t, b, "+@read")
-	expect(t, b, s, "GET other", "$-1", "SET cache:1 v", deniedCommand, "HELLO 2", "*14")
-	setRules(t, b, "")
-	expect(t, b, s, "SET other v", "+OK")
+	b, s, free := exectest.WithRules(t, exectest.ExampleRules)
+	exectest.Expect(t, b, s, "SET cache:1 v", "+OK", "GET config:1", "$-1", "PUBLISH events.a m", ":0", "SET config:1 v", exectest.DeniedKey, "MSET cache:2 v other v", exectest.DeniedKey,
+		"FLUSHALL", exectest.DeniedCommand, "UNFLUSH", exectest.DeniedCommand, "IMPORT END x", exectest.DeniedCommand, "PUBLISH other m", exectest.DeniedChannel, "ACL WHOAMI", "$3\r\napp")
+	exectest.Expect(t, b, free, "DBSIZE", ":1")
+	exectest.SetRules(t, b, "+@read")
+	exectest.Expect(t, b, s, "GET other", "$-1", "SET cache:1 v", exectest.DeniedCommand, "HELLO 2", "*14")
+	exectest.SetRules(t, b, "")
+	exectest.Expect(t, b, s, "SET other v", "+OK")
 
-	reader := appToken("t-reader", commandtest.AID, "reader", "+@all ~a")
+	reader := exectest.AppToken("t-reader", commandtest.AID, "reader", "+@all ~a")
 	reader.Role = atollpb.Role_ROLE_READ_ONLY
-	setRules(t, b, "+@all", reader)
-	expect(t, b, s, "SHUTDOWN", "-ERR admin")
-	expect(t, b, b.Session(t, "reader"), "GET a", "$-1", "SET a v", deniedCommand, "ACL LOG RESET", "-NOPERM")
+	exectest.SetRules(t, b, "+@all", reader)
+	exectest.Expect(t, b, s, "SHUTDOWN", "-ERR admin")
+	exectest.Expect(t, b, b.Session(t, "reader"), "GET a", "$-1", "SET a v", exectest.DeniedCommand, "ACL LOG RESET", "-NOPERM")
 	if got := b.Do(t, free, "ACL", "GETUSER", "t-reader"); !strings.Contains(got, "\n+@all -@write -publish -spublish\r") {
 		t.Errorf("a read-only token is shown as %q", got)
 	}
 }
 
 func TestRulesThatDontParseAllowNothing(t *testing.T) {
-	b, s, _ := withRules(t, "-command-of-a-later-release")
-	expect(t, b, s, "GET a", deniedCommand, "PING", deniedCommand, "AUTH "+commandtest.AWriteSecret, "+OK", "GET a", "$-1")
+	b, s, _ := exectest.WithRules(t, "-command-of-a-later-release")
+	exectest.Expect(t, b, s, "GET a", exectest.DeniedCommand, "PING", exectest.DeniedCommand, "AUTH "+commandtest.AWriteSecret, "+OK", "GET a", "$-1")
 }
 
 func TestRulesAndCommandsOnAllKeys(t *testing.T) {
-	b, s, free := withRules(t, "~a*")
-	expect(t, b, s, "MONITOR", deniedAllKeys, "SYNC", deniedAllKeys, "PSYNC ? -1", deniedAllKeys, "SLOWLOG GET", deniedAllKeys, "SLOWLOG LEN", ":",
-		"IMPORT APPLY x 1 2 STRICT", deniedAllKeys, "EVAL return(redis.call('slowlog','get')) 0", deniedInScript+"access all keys")
-	setRules(t, b, "%R~* ~a*")
-	expect(t, b, s, "SLOWLOG GET", "*", "SORT a BY b* GET c*", "*0", "IMPORT APPLY x 1 2 STRICT", deniedAllKeys)
+	b, s, free := exectest.WithRules(t, "~a*")
+	exectest.Expect(t, b, s, "MONITOR", exectest.DeniedAllKeys, "SYNC", exectest.DeniedAllKeys, "PSYNC ? -1", exectest.DeniedAllKeys, "SLOWLOG GET", exectest.DeniedAllKeys, "SLOWLOG LEN", ":",
+		"IMPORT APPLY x 1 2 STRICT", exectest.DeniedAllKeys, "EVAL return(redis.call('slowlog','get')) 0", exectest.DeniedInScript+"access all keys")
+	exectest.SetRules(t, b, "%R~* ~a*")
+	exectest.Expect(t, b, s, "SLOWLOG GET", "*", "SORT a BY b* GET c*", "*0", "IMPORT APPLY x 1 2 STRICT", exectest.DeniedAllKeys)
 
-	setRules(t, b, "-flushall")
+	exectest.SetRules(t, b, "-flushall")
 	b.Do(t, s, "IMPORT", "BEGIN", "x", "", "1")
-	expect(t, b, s, "IMPORT APPLY x 1 2 STRICT 0 3 SET k v", ":1")
-	if got := b.Do(t, s, strings.Fields("IMPORT APPLY x 2 3 LENIENT 0 1 FLUSHALL")...); !strings.Contains(got, deniedCommand[1:]+"flushall") {
+	exectest.Expect(t, b, s, "IMPORT APPLY x 1 2 STRICT 0 3 SET k v", ":1")
+	if got := b.Do(t, s, strings.Fields("IMPORT APPLY x 2 3 LENIENT 0 1 FLUSHALL")...); !strings.Contains(got, exectest.DeniedCommand[1:]+"flushall") {
 		t.Errorf("an imported FLUSHALL answered %q", got)
 	}
-	expect(t, b, free, "EXISTS k", ":1")
+	exectest.Expect(t, b, free, "EXISTS k", ":1")
 }
 
 func TestRulesChangeBeforeExec(t *testing.T) {
-	b, s, free := withRules(t, "~a ~b")
-	expect(t, b, s, "MULTI", "+OK", "SET a v", "+QUEUED", "SET b v", "+QUEUED")
-	setRules(t, b, "~a")
-	expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: "+deniedKey[1:])
-	expect(t, b, free, "DBSIZE", ":0")
-	if got := aclLogOf(t, &memoryServer{tb: t, bench: b, session: free}, "reason", "context", "object"); !slices.Equal(got, []string{"key multi b"}) {
+	b, s, free := exectest.WithRules(t, "~a ~b")
+	exectest.Expect(t, b, s, "MULTI", "+OK", "SET a v", "+QUEUED", "SET b v", "+QUEUED")
+	exectest.SetRules(t, b, "~a")
+	exectest.Expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: "+exectest.DeniedKey[1:])
+	exectest.Expect(t, b, free, "DBSIZE", ":0")
+	if got := exectest.ACLLogOf(t, &exectest.MemoryServer{TB: t, Bench: b, Session: free}, "reason", "context", "object"); !slices.Equal(got, []string{"key multi b"}) {
 		t.Errorf("the log is %q", got)
 	}
 }
 
 func TestRulesChangeWhileBlocked(t *testing.T) {
-	b, _, free := withRules(t, "~jobs ~done")
-	w := &waiters{t: t, b: b}
-	w.wait(appSecret, "BLMOVE jobs done LEFT LEFT 0")
-	w.wait(appSecret, "BLPOP jobs 0")
-	setRules(t, b, "~jobs")
-	expect(t, b, free, "RPUSH jobs a", ":1")
-	w.answered(0, deniedKey+" used as arguments\r\n")
-	w.answered(1, keyed("jobs", "a"))
-	expect(t, b, free, "DBSIZE", ":0")
+	b, _, free := exectest.WithRules(t, "~jobs ~done")
+	w := &exectest.Waiters{T: t, Bench: b}
+	w.Wait(exectest.AppSecret, "BLMOVE jobs done LEFT LEFT 0")
+	w.Wait(exectest.AppSecret, "BLPOP jobs 0")
+	exectest.SetRules(t, b, "~jobs")
+	exectest.Expect(t, b, free, "RPUSH jobs a", ":1")
+	w.Answered(0, exectest.DeniedKey+" used as arguments\r\n")
+	w.Answered(1, keyed("jobs", "a"))
+	exectest.Expect(t, b, free, "DBSIZE", ":0")
 }
 
 func TestRulesChangeWhileListening(t *testing.T) {
@@ -138,11 +91,11 @@ func TestRulesChangeWhileListening(t *testing.T) {
 		{"PSUBSCRIBE a*", "&a*", true}, {"PSUBSCRIBE ab*", "&a*", false}, {"MONITOR", "%R~*", true}, {"MONITOR", "~a", false}, {"MONITOR", "-monitor", false},
 		{"SUBSCRIBE " + long, "&*b", true}, {"SUBSCRIBE " + long, "&*aaaaaaaab", false}, // The second pattern matches, but takes too long.
 	} {
-		b, _, _ := withRules(t, "")
+		b, _, _ := exectest.WithRules(t, "")
 		closed := false
 		s := b.Registry.Open(command.Peer{}, 0, time.Now(), func() { closed = true })
-		b.Pipeline(t, s, []string{"AUTH", appSecret}, strings.Fields(c.line))
-		if setRules(t, b, c.rules); closed == c.stays {
+		b.Pipeline(t, s, []string{"AUTH", exectest.AppSecret}, strings.Fields(c.line))
+		if exectest.SetRules(t, b, c.rules); closed == c.stays {
 			t.Errorf("%.20s under %q: closed is %v", c.line, c.rules, closed)
 		}
 		b.Registry.Remove(s)
@@ -151,9 +104,9 @@ func TestRulesChangeWhileListening(t *testing.T) {
 
 // A subscription that is made with the old view, after the scan for the new view, is found by the next periodic check.
 func TestRulesChangeDuringSubscribe(t *testing.T) {
-	b, s, _ := withRules(t, "&a &b")
+	b, s, _ := exectest.WithRules(t, "&a &b")
 	f := commandtest.FullView(1000)
-	f.Tokens = append(f.Tokens, appToken("t-app", commandtest.AID, appSecret, "&a"))
+	f.Tokens = append(f.Tokens, exectest.AppToken("t-app", commandtest.AID, exectest.AppSecret, "&a"))
 	narrower := commandtest.New(t).InstallView(t, f)
 	for _, channel := range []string{"a", "b"} {
 		if b.Do(t, s, "SUBSCRIBE", channel); s.CredentialsValid(narrower, 0) != (channel == "a") {
@@ -164,8 +117,8 @@ func TestRulesChangeDuringSubscribe(t *testing.T) {
 
 // Only a change of the rules is a reason to match a subscriber's channels again.
 func TestRulesKeepCostlySubscriber(t *testing.T) {
-	b, s, _ := withRules(t, "&*aaaaaaaab")
-	expect(t, b, s, "SUBSCRIBE b"+strings.Repeat("a", 1000)+"b", "*3", "SUBSCRIBE c"+strings.Repeat("a", 1000)+"b", "*3")
+	b, s, _ := exectest.WithRules(t, "&*aaaaaaaab")
+	exectest.Expect(t, b, s, "SUBSCRIBE b"+strings.Repeat("a", 1000)+"b", "*3", "SUBSCRIBE c"+strings.Repeat("a", 1000)+"b", "*3")
 	if !s.CredentialsValid(b.Node.Views.Current(), 0) {
 		t.Error("the subscriber would be closed")
 	}
@@ -178,9 +131,9 @@ func TestRulesChangeDuringHandoff(t *testing.T) {
 		list := &atollpb.HandoffSubscriptions{Channels: [][]byte{[]byte("c")}, Patterns: [][]byte{[]byte("p*")}, PlacedBy: moveHere(t, b)}
 		revision := b.Node.Views.Revision()
 		v := b.InstallView(t, &atollpb.ViewFrame{
-			Last: true, FromRevision: revision, Revision: revision + 1, Tokens: []*atollpb.Token{appToken("t-app", commandtest.AID, appSecret, rules)},
+			Last: true, FromRevision: revision, Revision: revision + 1, Tokens: []*atollpb.Token{exectest.AppToken("t-app", commandtest.AID, exectest.AppSecret, rules)},
 		})
-		state := &atollpb.HandoffSession{TokenId: "t-app", TokenHash: commandtest.Hash(appSecret), Protocol: 2, Subscriptions: list}
+		state := &atollpb.HandoffSession{TokenId: "t-app", TokenHash: commandtest.Hash(exectest.AppSecret), Protocol: 2, Subscriptions: list}
 		if err := b.Executor.ResumeAfterHandoff(b.Session(t, ""), v, state); (err == nil) != allowed {
 			t.Errorf("a subscriber arrives under %q: %v", rules, err)
 		}
@@ -189,30 +142,30 @@ func TestRulesChangeDuringHandoff(t *testing.T) {
 
 func TestRulesOnReplica(t *testing.T) {
 	const rules = "-eval ~a*"
-	primary, replica := newReplicaAndPrimary(t)
-	setRules(t, primary, rules)
-	setRules(t, replica, rules)
-	s := replica.Session(t, appSecret)
+	primary, replica := exectest.NewReplicaAndPrimary(t)
+	exectest.SetRules(t, primary, rules)
+	exectest.SetRules(t, replica, rules)
+	s := replica.Session(t, exectest.AppSecret)
 	sha := strings.Fields(replica.Do(t, s, "SCRIPT", "LOAD", "return redis.call('set', ARGV[1], 'v')"))[1]
-	expect(t, replica, s, "SET a v", "+OK", "SET b v", deniedKey, "EVAL return(1) 0", deniedCommand,
-		"EVALSHA "+sha+" 0 a1", "+OK", "EVALSHA "+sha+" 0 b", deniedInScript+"access one of the keys",
+	exectest.Expect(t, replica, s, "SET a v", "+OK", "SET b v", exectest.DeniedKey, "EVAL return(1) 0", exectest.DeniedCommand,
+		"EVALSHA "+sha+" 0 a1", "+OK", "EVALSHA "+sha+" 0 b", exectest.DeniedInScript+"access one of the keys",
 		"MULTI", "+OK", "EVALSHA "+sha+" 0 a2", "+QUEUED", "EXEC", "*1\r\n+OK")
-	setRules(t, primary, "~other") // The replica hasn't heard of it yet.
-	expect(t, replica, s, "SET a3 v", deniedKey, "BLPOP a4 0", deniedKey, "MULTI", "+OK", "SET a5 v", "+QUEUED", "EXEC", "-EXECABORT")
-	setRules(t, primary, "-@transaction")
-	expect(t, replica, s, "MULTI", "+OK", "SET a6 v", "+QUEUED", "EXEC", "-EXECABORT")
+	exectest.SetRules(t, primary, "~other") // The replica hasn't heard of it yet.
+	exectest.Expect(t, replica, s, "SET a3 v", exectest.DeniedKey, "BLPOP a4 0", exectest.DeniedKey, "MULTI", "+OK", "SET a5 v", "+QUEUED", "EXEC", "-EXECABORT")
+	exectest.SetRules(t, primary, "-@transaction")
+	exectest.Expect(t, replica, s, "MULTI", "+OK", "SET a6 v", "+QUEUED", "EXEC", "-EXECABORT")
 	expectKeys(t, primary, primary.Session(t, commandtest.AWriteSecret), "a a1 a2")
 }
 
 func TestRulesInSharedBatch(t *testing.T) {
-	b, s, free := withRules(t, "~a")
+	b, s, free := exectest.WithRules(t, "~a")
 	j := b.Executor.NewBatcher()
 	const script = "EVAL return(redis.call('set',KEYS[1],'v')) 1 "
 	got := executeShared(t, j, []*command.Session{free, s}, [][]redcon.Command{pipelineOf("SET b v"), pipelineOf("SET a v", script+"a")})
 	if !slices.Equal(got, []string{"+OK\r\n", "+OK\r\n+OK\r\n"}) {
 		t.Errorf("the replies are %q", got)
 	}
-	setRules(t, b, "~c")
+	exectest.SetRules(t, b, "~c")
 	if !j.Begin() {
 		t.Fatal("no lease")
 	}
@@ -221,12 +174,12 @@ func TestRulesInSharedBatch(t *testing.T) {
 		j.Execute(new(command.BatchScratch), nil, func(command.BatchResult) {})
 	}
 	j.End()
-	expect(t, b, free, "EXISTS a", ":1")
+	exectest.Expect(t, b, free, "EXISTS a", ":1")
 }
 
 func TestRulesInAPI(t *testing.T) {
-	b, _, free := withRules(t, "-flushall ~cache:* %R~config:*")
-	expect(t, b, free, "MSET cache:1 v config:1 v", "+OK")
+	b, _, free := exectest.WithRules(t, "-flushall ~cache:* %R~config:*")
+	exectest.Expect(t, b, free, "MSET cache:1 v config:1 v", "+OK")
 	serve := func(op atollpb.AccessOp, subject string, meanwhile func()) string {
 		r := &atollpb.AccessRequest{Op: op, NamespaceId: commandtest.AID, TokenId: "t-app", MayWrite: true, Subject: []byte(subject)}
 		got := b.Executor.ServeAPIRequest(t.Context(), r, func(line []byte) ([]string, bool) {
@@ -251,7 +204,7 @@ func TestRulesInAPI(t *testing.T) {
 	if list := serve(atollpb.AccessOp_ACCESS_OP_LIST_COMMANDS, "", nil); strings.Contains(list, `"FLUSHALL"`) || !strings.Contains(list, `"FLUSHDB"`) {
 		t.Errorf("the commands are %.200s", list)
 	}
-	if got := serve(run, "SET cache:3 v", func() { setRules(t, b, "+@read") }); !strings.Contains(got, "NOPERM") {
+	if got := serve(run, "SET cache:3 v", func() { exectest.SetRules(t, b, "+@read") }); !strings.Contains(got, "NOPERM") {
 		t.Errorf("after a change of the rules: %s", got)
 	}
 	if got := serve(atollpb.AccessOp_ACCESS_OP_SLOWLOG, "", nil); got != adminapi.CodeForbidden {
@@ -261,34 +214,34 @@ func TestRulesInAPI(t *testing.T) {
 }
 
 func TestUserNames(t *testing.T) {
-	b, s, free := withRules(t, "~old")
-	newer := appToken("t-newer", commandtest.AID, "newer", "~new")
+	b, s, free := exectest.WithRules(t, "~old")
+	newer := exectest.AppToken("t-newer", commandtest.AID, "newer", "~new")
 	newer.CreatedMs = 1
-	setRules(t, b, "~old", newer, appToken("t-b-app", commandtest.BID, "other", "~b"))
-	expect(t, b, b.Session(t, ""), "AUTH app "+appSecret, "+OK", "AUTH a "+appSecret, "+OK", "AUTH default "+appSecret, "+OK", "HELLO 2 AUTH app newer", "*14",
+	exectest.SetRules(t, b, "~old", newer, exectest.AppToken("t-b-app", commandtest.BID, "other", "~b"))
+	exectest.Expect(t, b, b.Session(t, ""), "AUTH app "+exectest.AppSecret, "+OK", "AUTH a "+exectest.AppSecret, "+OK", "AUTH default "+exectest.AppSecret, "+OK", "HELLO 2 AUTH app newer", "*14",
 		"AUTH app other", "+OK", "GET b", "$-1", "AUTH app "+commandtest.AWriteSecret, "-WRONGPASS")
-	expect(t, b, free, "ACL USERS", "*3\r\n$3\r\napp\r\n", "ACL DRYRUN app get new", "+OK", "ACL DRYRUN t-app get old", "+OK", "ACL GETUSER t-b-app", "$-1")
-	expect(t, b, s, "ACL DRYRUN app get old", "+OK")
+	exectest.Expect(t, b, free, "ACL USERS", "*3\r\n$3\r\napp\r\n", "ACL DRYRUN app get new", "+OK", "ACL DRYRUN t-app get old", "+OK", "ACL GETUSER t-b-app", "$-1")
+	exectest.Expect(t, b, s, "ACL DRYRUN app get old", "+OK")
 	if got := b.Do(t, s, "CLIENT", "INFO"); !strings.Contains(got, " user=app ") {
 		t.Errorf("CLIENT INFO is %q", got)
 	}
 	b.Session(t, "newer")
-	expect(t, b, b.Session(t, commandtest.AdminSecret), "CLIENT KILL USER app", "-ERR No such user")
-	expect(t, b, free, "CLIENT KILL USER app", ":2")
+	exectest.Expect(t, b, b.Session(t, commandtest.AdminSecret), "CLIENT KILL USER app", "-ERR No such user")
+	exectest.Expect(t, b, free, "CLIENT KILL USER app", ":2")
 }
 
 func TestP6ACLLogIsPerNamespace(t *testing.T) {
-	b, s, _ := withRules(t, "~a")
-	expect(t, b, s, "GET private", deniedKey)
+	b, s, _ := exectest.WithRules(t, "~a")
+	exectest.Expect(t, b, s, "GET private", exectest.DeniedKey)
 	secret := "atoll_" + strings.Repeat("x", 40)
-	for i, line := range []string{"AUTH a wrong", "AUTH typo " + appSecret, "AUTH b wrong", "AUTH app wrong", "AUTH typo " + commandtest.AdminSecret, "AUTH " + secret + " a"} {
+	for i, line := range []string{"AUTH a wrong", "AUTH typo " + exectest.AppSecret, "AUTH b wrong", "AUTH app wrong", "AUTH typo " + commandtest.AdminSecret, "AUTH " + secret + " a"} {
 		client := b.Registry.Open(command.Peer{Remote: fmt.Sprintf("192.0.2.%d:1", 10+i)}, 0, time.Now(), nil)
-		expect(t, b, client, line, "-WRONGPASS")
+		exectest.Expect(t, b, client, line, "-WRONGPASS")
 		b.Registry.Remove(client)
 	}
 	runForAPI(t.Context(), b, commandtest.AID, false, "SET k v", func() {})
 	logOf := func(secret string) string {
-		lines := aclLogOf(t, &memoryServer{tb: t, bench: b, session: b.Session(t, secret)}, "object", "username")
+		lines := exectest.ACLLogOf(t, &exectest.MemoryServer{TB: t, Bench: b, Session: b.Session(t, secret)}, "object", "username")
 		return strings.Join(slices.Sorted(slices.Values(lines)), ", ")
 	}
 	for secret, want := range map[string]string{
@@ -301,7 +254,7 @@ func TestP6ACLLogIsPerNamespace(t *testing.T) {
 			t.Errorf("%s sees %q, want %q", secret, got, want)
 		}
 	}
-	expect(t, b, s, "ACL LOG RESET", "+OK", "ACL LOG", "*0")
+	exectest.Expect(t, b, s, "ACL LOG RESET", "+OK", "ACL LOG", "*0")
 	if got := logOf(commandtest.BWriteSecret); got != "AUTH b" {
 		t.Errorf("after another namespace's reset: %q", got)
 	}
@@ -335,7 +288,7 @@ func TestKeySpecificationsSuitRules(t *testing.T) {
 
 // pipelineUnder returns a function that executes a pipeline of 16 times the same command, with a token that has the rules.
 func pipelineUnder(tb testing.TB, rules, line string) func() {
-	b, s, free := withRules(tb, rules)
+	b, s, free := exectest.WithRules(tb, rules)
 	b.Do(tb, free, "MSET", "cache:user:1", "value", "config:limit", "value")
 	cmds, flush := pipelineOf(slices.Repeat([]string{line}, 16)...), func() error { return nil }
 	return func() {
@@ -350,7 +303,7 @@ var linesUnderRules = []string{"GET cache:user:1", "GET config:limit", "SET cach
 
 func TestRulesAllocateNothing(t *testing.T) {
 	for _, line := range linesUnderRules {
-		without, with := testing.AllocsPerRun(100, pipelineUnder(t, "", line)), testing.AllocsPerRun(100, pipelineUnder(t, exampleRules, line))
+		without, with := testing.AllocsPerRun(100, pipelineUnder(t, "", line)), testing.AllocsPerRun(100, pipelineUnder(t, exectest.ExampleRules, line))
 		if with >= without+16 {
 			t.Errorf("16 times %s: %v allocations with rules, and %v without", line, with, without)
 		}
@@ -360,7 +313,7 @@ func TestRulesAllocateNothing(t *testing.T) {
 // BenchmarkRules shows the cost of rules in the executor alone, without the network that usually takes most of the time.
 func BenchmarkRules(b *testing.B) {
 	for _, line := range linesUnderRules {
-		for _, c := range []struct{ name, rules string }{{"without", ""}, {"with", exampleRules}} {
+		for _, c := range []struct{ name, rules string }{{"without", ""}, {"with", exectest.ExampleRules}} {
 			b.Run(strings.ReplaceAll(line, " ", "_")+"/"+c.name, func(b *testing.B) {
 				run := pipelineUnder(b, c.rules, line)
 				b.ReportAllocs()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -39,9 +40,9 @@ func TestClusterListsReplicasUntilTheyFail(t *testing.T) {
 		{"another group's replica has died, and stays in the in-sync set", nodeA, 2, nil, down("r2"), false},
 	} {
 		c := clusterNode(t, tt.asked, tt.owner)
-		c.bench.Node.OnFacts = func(f *command.Facts) { f.Roster, f.Liveness = tt.roster, tt.liveness }
-		slots, shards := answer(t, c, "CLUSTER", "SLOTS").List[0].List[2:], answer(t, c, "CLUSTER", "SHARDS").String()
-		replica := strings.Split(answer(t, c, "CLUSTER", "NODES").Text, "\n")[1]
+		c.Bench.Node.OnFacts = func(f *command.Facts) { f.Roster, f.Liveness = tt.roster, tt.liveness }
+		slots, shards := exectest.Answer(t, c, "CLUSTER", "SLOTS").List[0].List[2:], exectest.Answer(t, c, "CLUSTER", "SHARDS").String()
+		replica := strings.Split(exectest.Answer(t, c, "CLUSTER", "NODES").Text, "\n")[1]
 		if (len(slots) == 2) != tt.listed || strings.Contains(shards, "fail") == tt.listed || strings.Contains(replica, "fail") == tt.listed {
 			t.Errorf("%s: the replica is listed: want %v, got\n%v\n%s\n%s", tt.name, tt.listed, slots, shards, replica)
 		}
@@ -51,14 +52,14 @@ func TestClusterListsReplicasUntilTheyFail(t *testing.T) {
 // TestSentinelAnnouncesAnotherGroupsDeadReplica: no view announces that death, if the group has two nodes.
 func TestSentinelAnnouncesAnotherGroupsDeadReplica(t *testing.T) {
 	b := commandtest.New(t)
-	v := b.InstallView(t, withSecondGroup(groupOf(101, nodeA, nodeA, nodeB), 2))
+	v := b.InstallView(t, withSecondGroup(exectest.GroupOf(101, nodeA, nodeA, nodeB), 2))
 	b.Executor.HandleTopologyChanges(v)
-	c := from(t, b, "192.0.2.9:1", true)
+	c := exectest.ConnectFrom(t, b, "192.0.2.9:1", true)
 	same(t, c, "AUTH "+commandtest.AReadSecret, "OK")
-	answer(t, c, "SUBSCRIBE", "+sdown")
+	exectest.Answer(t, c, "SUBSCRIBE", "+sdown")
 	b.Node.OnFacts = func(f *command.Facts) { f.Liveness = &atollpb.Liveness{Down: []string{"r2"}} }
 	b.Executor.HandleTopologyChanges(v)
-	if got := heard(c.session); !strings.Contains(got, "slave "+otherReplica) {
+	if got := heard(c.Session); !strings.Contains(got, "slave "+otherReplica) {
 		t.Errorf("the client is told %q", got)
 	}
 }
@@ -67,10 +68,10 @@ func TestSentinelAnnouncesAnotherGroupsDeadReplica(t *testing.T) {
 func TestClusterOffsets(t *testing.T) {
 	for owner, want := range map[uint32]string{1: "master_repl_offset:1\r\n", 2: "master_repl_offset:0\r\n"} {
 		c := clusterNode(t, nodeB, owner)
-		if got := answer(t, c, "INFO").Text; !strings.Contains(got, want) {
+		if got := exectest.Answer(t, c, "INFO").Text; !strings.Contains(got, want) {
 			t.Errorf("with the owner %d, INFO lacks %q:\n%s", owner, want, got)
 		}
-		for _, node := range answer(t, c, "CLUSTER", "SHARDS").List[0].List[3].List {
+		for _, node := range exectest.Answer(t, c, "CLUSTER", "SHARDS").List[0].List[3].List {
 			if node.List[11].Text != "1" {
 				t.Errorf("with the owner %d, CLUSTER SHARDS has %v", owner, node)
 			}
@@ -103,11 +104,11 @@ func TestPortsFollowTheConnection(t *testing.T) {
 	}{{nodeA, 1}, {nodeB, 1}, {nodeA, 2}} {
 		for _, tls := range []bool{false, true} {
 			c := clusterNode(t, asked.node, asked.owner)
-			c.bench.InstallView(t, withTLSPorts(inClusterMode(withSecondGroup(groupOf(102, asked.node, nodeA, nodeB), asked.owner))))
-			c.bench.Node.OnFacts = func(f *command.Facts) {
+			c.Bench.InstallView(t, withTLSPorts(inClusterMode(withSecondGroup(exectest.GroupOf(102, asked.node, nodeA, nodeB), asked.owner))))
+			c.Bench.Node.OnFacts = func(f *command.Facts) {
 				f.Liveness, f.Followers = new(atollpb.Liveness), []command.FollowerFacts{{NodeID: "node at " + nodeB, RESPAddr: nodeB}}
 			}
-			c.session.Peer.TLS = tls
+			c.Session.Peer.TLS = tls
 			lines := []string{
 				"CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES", "ROLE", "INFO replication",
 				"SENTINEL get-master-addr-by-name a", "SENTINEL masters", "SENTINEL master a", "SENTINEL replicas a", "SENTINEL sentinels a",
@@ -116,7 +117,7 @@ func TestPortsFollowTheConnection(t *testing.T) {
 				lines = append(lines, "SET k v")
 			}
 			for _, line := range lines {
-				requirePorts(t, line, c.bench.Do(t, c.session, strings.Fields(line)...), tls)
+				requirePorts(t, line, c.Bench.Do(t, c.Session, strings.Fields(line)...), tls)
 			}
 		}
 	}
@@ -125,16 +126,16 @@ func TestPortsFollowTheConnection(t *testing.T) {
 // TestSentinelEventsFollowTheConnection: subscribers of one channel are told different ports.
 func TestSentinelEventsFollowTheConnection(t *testing.T) {
 	b := commandtest.New(t)
-	b.Executor.HandleTopologyChanges(b.InstallView(t, withTLSPorts(groupOf(101, nodeA, nodeA, nodeB))))
-	clients := []*memoryServer{from(t, b, "192.0.2.9:1", false), from(t, b, "192.0.2.9:2", false)}
-	clients[1].session.Peer.TLS = true
+	b.Executor.HandleTopologyChanges(b.InstallView(t, withTLSPorts(exectest.GroupOf(101, nodeA, nodeA, nodeB))))
+	clients := []*exectest.MemoryServer{exectest.ConnectFrom(t, b, "192.0.2.9:1", false), exectest.ConnectFrom(t, b, "192.0.2.9:2", false)}
+	clients[1].Session.Peer.TLS = true
 	for _, c := range clients {
-		answer(t, c, "SENTINEL", "master", "a")
-		answer(t, c, "SUBSCRIBE", "+switch-master")
-		answer(t, c, "PSUBSCRIBE", "[-+]slave")
+		exectest.Answer(t, c, "SENTINEL", "master", "a")
+		exectest.Answer(t, c, "SUBSCRIBE", "+switch-master")
+		exectest.Answer(t, c, "PSUBSCRIBE", "[-+]slave")
 	}
-	b.Executor.HandleTopologyChanges(b.InstallView(t, withTLSPorts(groupOf(102, nodeA, nodeB, nodeA))))
+	b.Executor.HandleTopologyChanges(b.InstallView(t, withTLSPorts(exectest.GroupOf(102, nodeA, nodeB, nodeA))))
 	for _, c := range clients {
-		requirePorts(t, "the events", heard(c.session), c.session.Peer.TLS)
+		requirePorts(t, "the events", heard(c.Session), c.Session.Peer.TLS)
 	}
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/datanode/store/storetest"
 )
 
 // trackedPair is a primary and a replica whose log the test ships, with a tracking session on the replica.
@@ -22,7 +22,7 @@ type trackedPair struct {
 }
 
 func newTrackedPair(t *testing.T, tracking string) *trackedPair {
-	primary, replica, forwarder := pair(t)
+	primary, replica, forwarder := exectest.NewForwardingPair(t)
 	replica.Node.Data.StopWrites(store.Replica)
 	p := &trackedPair{
 		t: t, primary: primary, replica: replica,
@@ -36,9 +36,9 @@ func newTrackedPair(t *testing.T, tracking string) *trackedPair {
 		}
 		return nil
 	}
-	expect(t, replica, p.session, "HELLO 3", "%", "CLIENT TRACKING "+tracking, "+OK")
+	exectest.Expect(t, replica, p.session, "HELLO 3", "%", "CLIENT TRACKING "+tracking, "+OK")
 	p.write("MSET a 0 b 0")
-	pushed(p.session)
+	exectest.Pushed(p.session)
 	return p
 }
 
@@ -51,15 +51,7 @@ func (p *trackedPair) write(line string) {
 
 func (p *trackedPair) ship() {
 	p.t.Helper()
-	shipLog(p.t, p.primary.Node.Data, p.replica.Node.Data)
-}
-
-// shipLog appends to a replica's log, and applies, the primary's entries that the replica lacks.
-func shipLog(t *testing.T, from, to *store.Store) {
-	t.Helper()
-	for next := to.Applied().Index + 1; next <= from.Applied().Index; next++ {
-		storetest.Replicate(t, from, to, next)
-	}
+	exectest.ShipLog(p.t, p.primary.Node.Data, p.replica.Node.Data)
 }
 
 // do returns everything that the session receives for a command. An invalidation is shown as !key, or as !all for the whole cache.
@@ -67,7 +59,7 @@ func (p *trackedPair) do(line string) string {
 	p.t.Helper()
 	return strings.NewReplacer(
 		">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\n", "!", ">2\r\n$10\r\ninvalidate\r\n_", "!all", "$1\r\n", "", "\r\n", " ",
-	).Replace(p.replica.Do(p.t, p.session, strings.Fields(line)...) + pushed(p.session))
+	).Replace(p.replica.Do(p.t, p.session, strings.Fields(line)...) + exectest.Pushed(p.session))
 }
 
 const getA = "EVAL return(redis.call('GET',KEYS[1])) 1 a"
@@ -121,7 +113,7 @@ func TestOwnWriteInvalidatesBeforeItsReply(t *testing.T) {
 			for _, want := range []string{"!a ", "!all "} {
 				primary, replica := laggingPair(t)
 				p := &trackedPair{t: t, primary: primary, replica: replica, session: replica.Session(t, commandtest.AWriteSecret)}
-				expect(t, replica, p.session, "SET a 0", "+OK", "GET a", "$1", "HELLO 3", "%", "CLIENT TRACKING "+tracking, "+OK", "GET a", "$1")
+				exectest.Expect(t, replica, p.session, "SET a 0", "+OK", "GET a", "$1", "HELLO 3", "%", "CLIENT TRACKING "+tracking, "+OK", "GET a", "$1")
 				if want == "!all " {
 					replica.Node.OnWaitApplied = func(uint64) error { return context.DeadlineExceeded }
 				}
@@ -141,9 +133,9 @@ func TestOwnWriteInvalidatesBeforeItsReply(t *testing.T) {
 func TestRestartedBatchKeepsInvalidations(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "HELLO 3", "%", "CLIENT TRACKING ON", "+OK", "MGET a b", "*2")
-	got := b.Pipeline(t, s, []string{"SET", "a", "1"}, []string{"PING"}, []string{"EVAL", "return redis.call('EXISTS', 'undeclared')", "0"}) + pushed(s)
-	if want := ">2\r\n$10\r\ninvalidate\r\n" + frame("*", "a") + "+OK\r\n+PONG\r\n:0\r\n"; got != want {
+	exectest.Expect(t, b, s, "HELLO 3", "%", "CLIENT TRACKING ON", "+OK", "MGET a b", "*2")
+	got := b.Pipeline(t, s, []string{"SET", "a", "1"}, []string{"PING"}, []string{"EVAL", "return redis.call('EXISTS', 'undeclared')", "0"}) + exectest.Pushed(s)
+	if want := ">2\r\n$10\r\ninvalidate\r\n" + exectest.Frame("*", "a") + "+OK\r\n+PONG\r\n:0\r\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -154,7 +146,7 @@ func TestLongTrackedKeysAreBounded(t *testing.T) {
 	const memory = 8 << 20
 	b.Executor.ConnLimits().MemoryBytes.Store(memory)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "CLIENT TRACKING ON", "+OK")
+	exectest.Expect(t, b, s, "CLIENT TRACKING ON", "+OK")
 	short := []string{"EXISTS"}
 	for i := range 8000 {
 		short = append(short, fmt.Sprint(i))
@@ -172,10 +164,10 @@ func TestLongTrackedKeysAreBounded(t *testing.T) {
 func TestRedirectEndsWithMessagesWaiting(t *testing.T) {
 	b := commandtest.New(t)
 	s, target := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, target, "SUBSCRIBE __redis__:invalidate", "*3")
-	expect(t, b, s, "HELLO 3", "%", fmt.Sprint("CLIENT TRACKING ON REDIRECT ", target.ID), "+OK", "GET k", "_", "SET k 1", "+OK")
+	exectest.Expect(t, b, target, "SUBSCRIBE __redis__:invalidate", "*3")
+	exectest.Expect(t, b, s, "HELLO 3", "%", fmt.Sprint("CLIENT TRACKING ON REDIRECT ", target.ID), "+OK", "GET k", "_", "SET k 1", "+OK")
 	b.Executor.BeginClose(target)
-	if got, want := pushed(s), frame(">", "tracking-redir-broken", int(target.ID)); got != want {
+	if got, want := exectest.Pushed(s), exectest.Frame(">", "tracking-redir-broken", int(target.ID)); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

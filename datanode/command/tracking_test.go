@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 )
 
 // TestP6Tracking: a tracking client gets no invalidations from another namespace, even with BCAST, and can't redirect to another
@@ -16,16 +17,16 @@ func TestP6Tracking(t *testing.T) {
 	a, all, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
 	b.Do(t, a, "HELLO", "3")
 	b.Do(t, all, "HELLO", "3")
-	expect(t, b, a, "CLIENT TRACKING ON", "+OK\r\n", "GET k", "_\r\n")
-	expect(t, b, all, "CLIENT TRACKING ON BCAST", "+OK\r\n")
-	expect(t, b, other, "SET k 1", "+OK\r\n", "FLUSHALL", "+OK\r\n",
+	exectest.Expect(t, b, a, "CLIENT TRACKING ON", "+OK\r\n", "GET k", "_\r\n")
+	exectest.Expect(t, b, all, "CLIENT TRACKING ON BCAST", "+OK\r\n")
+	exectest.Expect(t, b, other, "SET k 1", "+OK\r\n", "FLUSHALL", "+OK\r\n",
 		"CLIENT TRACKING ON REDIRECT "+strconv.FormatInt(a.ID, 10), "-ERR The client ID you want redirect to does not exist\r\n")
-	if got := pushed(a) + pushed(all); got != "" {
+	if got := exectest.Pushed(a) + exectest.Pushed(all); got != "" {
 		t.Errorf("another namespace's keys: %q", got)
 	}
-	expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET k 1", "+OK\r\n")
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET k 1", "+OK\r\n")
 	for _, s := range []*command.Session{a, all} {
-		if got := pushed(s); !strings.HasSuffix(got, frame("*", "k")) {
+		if got := exectest.Pushed(s); !strings.HasSuffix(got, exectest.Frame("*", "k")) {
 			t.Errorf("of a key of the own namespace came %q", got)
 		}
 	}
@@ -38,25 +39,25 @@ func TestP6Tracking(t *testing.T) {
 func TestTrackedKeysAreBounded(t *testing.T) {
 	b := commandtest.New(t)
 	a, other, admin := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret), b.Session(t, commandtest.AdminSecret)
-	expect(t, b, admin, "CONFIG SET tracking-table-max-keys 10", "+OK\r\n")
+	exectest.Expect(t, b, admin, "CONFIG SET tracking-table-max-keys 10", "+OK\r\n")
 	b.Do(t, other, "HELLO", "3")
-	expect(t, b, other, "CLIENT TRACKING ON", "+OK\r\n", "GET own", "_\r\n")
+	exectest.Expect(t, b, other, "CLIENT TRACKING ON", "+OK\r\n", "GET own", "_\r\n")
 	b.Do(t, a, "HELLO", "3")
-	expect(t, b, a, "CLIENT TRACKING ON", "+OK\r\n")
+	exectest.Expect(t, b, a, "CLIENT TRACKING ON", "+OK\r\n")
 	var heard strings.Builder
 	for i := range 50 {
 		key := "k" + strconv.Itoa(i)
 		got := b.Do(t, a, "GET", key)
 		heard.WriteString(got)
-		if front, _, _ := strings.Cut(got, "_\r\n"); strings.Contains(front, frame("*", key)) {
+		if front, _, _ := strings.Cut(got, "_\r\n"); strings.Contains(front, exectest.Frame("*", key)) {
 			t.Errorf("%s was to be forgotten before its value came, and stays for ever: %q", key, got)
 		}
 	}
-	heard.WriteString(pushed(a))
+	heard.WriteString(exectest.Pushed(a))
 	if n := strings.Count(heard.String(), "invalidate"); n != 41 {
 		t.Errorf("%d keys were told to be forgotten", n)
 	}
-	if got := pushed(other); got != "" {
+	if got := exectest.Pushed(other); got != "" {
 		t.Errorf("a namespace with one key made room: %q", got)
 	}
 }
@@ -66,13 +67,13 @@ func TestTrackedScripts(t *testing.T) {
 	b := commandtest.New(t)
 	a, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 	b.Do(t, a, "HELLO", "3")
-	expect(t, b, a, "CLIENT TRACKING ON", "+OK\r\n")
+	exectest.Expect(t, b, a, "CLIENT TRACKING ON", "+OK\r\n")
 	for _, script := range []string{"return redis.call('GET', 'k')", "return redis.call('GET', 'k') -- again", "return redis.call('GET', 'k')"} {
-		if got := b.Do(t, a, "EVAL", script, "0") + pushed(a); strings.Contains(got, "invalidate") {
+		if got := b.Do(t, a, "EVAL", script, "0") + exectest.Pushed(a); strings.Contains(got, "invalidate") {
 			t.Errorf("%s has invalidated its caller's cache: %q", script, got)
 		}
 		b.Do(t, other, "EVAL", "return redis.call('SET', 'k', 1)", "0")
-		if got := pushed(a); !strings.HasSuffix(got, frame("*", "k")) {
+		if got := exectest.Pushed(a); !strings.HasSuffix(got, exectest.Frame("*", "k")) {
 			t.Errorf("after %s it heard %q", script, got)
 		}
 	}

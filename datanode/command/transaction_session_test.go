@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -17,7 +18,7 @@ func pipelineOutput(t *testing.T, b *commandtest.Bench, s *command.Session, pipe
 	for line := range strings.SplitSeq(pipeline, ";") {
 		commands = append(commands, strings.Fields(line))
 	}
-	output := b.Pipeline(t, s, commands...) + pushed(s)
+	output := b.Pipeline(t, s, commands...) + exectest.Pushed(s)
 	return strings.Join(strings.Fields(strings.ReplaceAll(output, "+QUEUED", "")), " ")
 }
 
@@ -53,7 +54,7 @@ func TestFirstTrackingClientInTransaction(t *testing.T) {
 
 func TestRefusedTransactionRestoresTheSession(t *testing.T) {
 	b := commandtest.New(t)
-	bound(t, b, &atollpb.Limits{Keys: hard(1)})
+	exectest.SetLimits(t, b, &atollpb.Limits{Keys: exectest.HardLimit(1)})
 	counters := regexp.MustCompile(`(age|idle|tot-cmds)=\d+|\$\d+`)
 	for _, change := range []string{
 		"SELECT 1", "HELLO 3", "SUBSCRIBE c", "CLIENT SETNAME a", "CLIENT SETINFO lib-name a", "CLIENT SETINFO lib-ver 1", "CLIENT CAPA redirect",

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/internal/peer/multiplex"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -47,7 +48,7 @@ var waitCases = map[string]struct {
 	written           bool          // The command has taken effect before the wait.
 }{
 	"pause": {
-		prepare: func(t *testing.T, w *waitScene) { expect(t, w.b, w.s, "CLIENT PAUSE 7000 WRITE", "+OK") },
+		prepare: func(t *testing.T, w *waitScene) { exectest.Expect(t, w.b, w.s, "CLIENT PAUSE 7000 WRITE", "+OK") },
 		line:    "SET k v", timeout: timedReply{7 * time.Second, "+OK"}, shutdown: timedReply{0, "+OK"},
 	},
 	"script": {
@@ -97,19 +98,19 @@ var waitCases = map[string]struct {
 	},
 	"room": {
 		prepare: func(t *testing.T, w *waitScene) { // A tenant's pause stops eviction, but not an admin's write.
-			settle(t, w.b, func(a *atollpb.Namespace) {
-				asCache(t, "allkeys-lru", 1, 0)(a)
+			exectest.ChangeNamespace(t, w.b, func(a *atollpb.Namespace) {
+				exectest.AsCache(t, "allkeys-lru", 1, 0)(a)
 				a.Id, a.Name = commandtest.DefaultID, "__namespace"
 			})
-			expect(t, w.b, w.b.Session(t, commandtest.DefaultSecret), "SET old v", "+OK", "CLIENT PAUSE 3600000 WRITE", "+OK")
-			expect(t, w.b, w.s, "AUTH "+commandtest.AdminSecret, "+OK")
+			exectest.Expect(t, w.b, w.b.Session(t, commandtest.DefaultSecret), "SET old v", "+OK", "CLIENT PAUSE 3600000 WRITE", "+OK")
+			exectest.Expect(t, w.b, w.s, "AUTH "+commandtest.AdminSecret, "+OK")
 		},
 		line: "SET k v", timeout: timedReply{3 * time.Second, "-OOM "}, shutdown: timedReply{time.Second, "-TRYAGAIN "}, disconnect: 3 * checkInterval,
 	},
 	"own write": {
 		prepare: func(t *testing.T, w *waitScene) {
 			w.hand()
-			expect(t, w.b, w.s, "SET k v", "+OK")
+			exectest.Expect(t, w.b, w.s, "SET k v", "+OK")
 			w.b.Node.Stalled = make(chan struct{}, 1)
 		},
 		line: "GET k", timeout: timedReply{5 * time.Second, "-ERR this replica"}, shutdown: timedReply{time.Second, "-ERR this replica"}, disconnect: 3 * checkInterval,
@@ -118,8 +119,8 @@ var waitCases = map[string]struct {
 		prepare: func(t *testing.T, w *waitScene) {
 			w.b = newHeavyNode(t).Bench
 			w.s = w.b.Session(t, commandtest.AWriteSecret)
-			limitExecution(t, w.b, 100)
-			expect(t, w.b, w.s, "HEAVY k 1000", "+OK")
+			exectest.LimitExecution(t, w.b, 100)
+			exectest.Expect(t, w.b, w.s, "HEAVY k 1000", "+OK")
 		},
 		line: "SET k v", timeout: timedReply{8005 * time.Millisecond, "+OK"}, shutdown: timedReply{0, "-TRYAGAIN "}, disconnect: checkInterval,
 	},
@@ -129,8 +130,8 @@ var waitCases = map[string]struct {
 			n := newSharedNode(t, 2)
 			w.b = n.Bench
 			w.s = w.b.Session(t, commandtest.AWriteSecret)
-			n.repeat(t, commandtest.BWriteSecret, 1, words("HEAVY k 100"))
-			n.repeat(t, commandtest.AWriteSecret, 4, words("HEAVY other 500"))
+			n.repeat(t, commandtest.BWriteSecret, 1, exectest.Words("HEAVY k 100"))
+			n.repeat(t, commandtest.AWriteSecret, 4, exectest.Words("HEAVY other 500"))
 			time.Sleep(2250 * time.Millisecond)
 		},
 		line:    "EVAL redis.call('SET',KEYS[1],'v');return(redis.call('HEAVY',KEYS[1],50)) 1 k",
@@ -141,7 +142,7 @@ var waitCases = map[string]struct {
 			primary := nodeInDebt(t)
 			w.new, w.b = primary.Bench, replicaOf(t, primary).Bench
 			w.s = w.b.Session(t, commandtest.AWriteSecret)
-			limitExecution(t, w.b, 100)
+			exectest.LimitExecution(t, w.b, 100)
 		},
 		line: "SET k v", timeout: timedReply{8005 * time.Millisecond, "+OK"}, shutdown: timedReply{time.Second, "-MAYBE "}, disconnect: 3 * checkInterval,
 	},
@@ -156,7 +157,7 @@ var waitCases = map[string]struct {
 	},
 	"backfill": {
 		prepare: func(t *testing.T, w *waitScene) { beginPausedBackfill(t, w.b, w.s) },
-		line:    countAll, timeout: timedReply{5 * time.Second, "-TRYAGAIN the index"}, shutdown: timedReply{0, "-TRYAGAIN the index"}, disconnect: checkInterval,
+		line:    exectest.CountAll, timeout: timedReply{5 * time.Second, "-TRYAGAIN the index"}, shutdown: timedReply{0, "-TRYAGAIN the index"}, disconnect: checkInterval,
 	},
 	"export": {
 		prepare: func(t *testing.T, w *waitScene) { time.AfterFunc(3*time.Second, w.b.Executor.FillExports(t)) },
@@ -168,7 +169,7 @@ var waitCases = map[string]struct {
 	},
 	"promotion": {
 		prepare: func(t *testing.T, w *waitScene) { // The view names the new primary, but its store never takes that role.
-			expect(t, w.new, w.new.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1")
+			exectest.Expect(t, w.new, w.new.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1")
 			w.new.Node.Data.StopWrites(store.Replica)
 			w.hand()
 		},
@@ -179,12 +180,14 @@ var waitCases = map[string]struct {
 		line:    "WAIT 1 7000", timeout: timedReply{7 * time.Second, ":0"}, shutdown: timedReply{0, ":0"},
 	},
 	"log": {
-		prepare: func(_ *testing.T, w *waitScene) { w.b.Node.Data.SetCommitWaiter(new(laggingGroup)) },
+		prepare: func(_ *testing.T, w *waitScene) { w.b.Node.Data.SetCommitWaiter(new(exectest.LaggingGroup)) },
 		line:    "CHANGES HEAD", timeout: timedReply{5 * time.Second, "-TRYAGAIN "}, shutdown: timedReply{time.Second, "-TRYAGAIN "}, disconnect: 3 * checkInterval,
 	},
 	"changes": {
-		prepare: func(t *testing.T, w *waitScene) { w.cursor = newFeedReader(t, w.b, commandtest.AReadSecret).cursor },
-		line:    "CHANGES READ $CURSOR BLOCK 7000", timeout: timedReply{7 * time.Second, "*3"}, shutdown: timedReply{0, "*3"},
+		prepare: func(t *testing.T, w *waitScene) {
+			w.cursor = exectest.NewFeedReader(t, w.b, commandtest.AReadSecret).Cursor
+		},
+		line: "CHANGES READ $CURSOR BLOCK 7000", timeout: timedReply{7 * time.Second, "*3"}, shutdown: timedReply{0, "*3"},
 	},
 	"primary call": {
 		prepare: func(_ *testing.T, w *waitScene) { w.hand() },
@@ -192,7 +195,7 @@ var waitCases = map[string]struct {
 	},
 	"next epoch": {
 		prepare: func(t *testing.T, w *waitScene) { // The view has a new epoch, which the store never begins.
-			settle(t, w.b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+			exectest.ChangeNamespace(t, w.b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 			w.b.Node.Data.SetCommitWaiter(endingEpoch{func() {
 				revision := w.b.Node.Views.Current().Revision()
 				w.b.InstallView(t, &atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Groups: []*atollpb.Group{{
@@ -349,9 +352,9 @@ func TestClientCachingEndsWithABlockedCommand(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.New(t)
 		s := b.Session(t, commandtest.AWriteSecret)
-		expect(t, b, s, "HELLO 3", "%", "CLIENT TRACKING ON OPTOUT", "+OK", "CLIENT CACHING NO", "+OK", "BLPOP l 1", "_", "GET k", "_")
-		expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET k v", "+OK")
-		if got := pushed(s); !strings.HasSuffix(got, frame("*", "k")) {
+		exectest.Expect(t, b, s, "HELLO 3", "%", "CLIENT TRACKING ON OPTOUT", "+OK", "CLIENT CACHING NO", "+OK", "BLPOP l 1", "_", "GET k", "_")
+		exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET k v", "+OK")
+		if got := exectest.Pushed(s); !strings.HasSuffix(got, exectest.Frame("*", "k")) {
 			t.Errorf("the client got %q, want an invalidation", got)
 		}
 	})
@@ -361,7 +364,7 @@ func TestClientCachingEndsWithABlockedCommand(t *testing.T) {
 func TestUnflushThatTimesOutIsRefused(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.New(t)
-		expect(t, b, b.Session(t, commandtest.AWriteSecret), "CLIENT PAUSE 3600000 WRITE", "+OK")
+		exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "CLIENT PAUSE 3600000 WRITE", "+OK")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if refused := b.Executor.Unflush(ctx, commandtest.AID, 1); !strings.HasPrefix(refused, "TRYAGAIN ") {
@@ -375,17 +378,17 @@ func TestUnflushOutlastsANewView(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.New(t)
 		s := b.Session(t, commandtest.AWriteSecret)
-		expect(t, b, s, "SET k v", "+OK", "FLUSHALL", "+OK", "CLIENT PAUSE 3600000 WRITE", "+OK")
+		exectest.Expect(t, b, s, "SET k v", "+OK", "FLUSHALL", "+OK", "CLIENT PAUSE 3600000 WRITE", "+OK")
 		flush := b.Node.Data.Namespace(commandtest.AID).UndoableFlushDBs()[0].Flush
 		refused := make(chan string)
 		go func() { refused <- b.Executor.Unflush(t.Context(), commandtest.AID, flush) }()
 		bubbletest.Wait()
-		settle(t, b, func(*atollpb.Namespace) {})
-		expect(t, b, s, "CLIENT UNPAUSE", "+OK")
+		exectest.ChangeNamespace(t, b, func(*atollpb.Namespace) {})
+		exectest.Expect(t, b, s, "CLIENT UNPAUSE", "+OK")
 		if got := <-refused; got != "" {
 			t.Errorf("the request was refused: %s", got)
 		}
-		expect(t, b, s, "EXISTS k", ":1")
+		exectest.Expect(t, b, s, "EXISTS k", ":1")
 	})
 }
 
@@ -411,7 +414,7 @@ func TestWaitEndsBeforeTheCallReachesThePrimary(t *testing.T) {
 				if end == "shutdown" {
 					s.InterruptWaits()
 				} else {
-					expect(t, h.old, h.old.Session(t, commandtest.AWriteSecret), fmt.Sprint("CLIENT UNBLOCK ", s.ID), ":1")
+					exectest.Expect(t, h.old, h.old.Session(t, commandtest.AWriteSecret), fmt.Sprint("CLIENT UNBLOCK ", s.ID), ":1")
 				}
 				if reply(); time.Since(began) > 2*time.Second {
 					t.Errorf("the command has ended after %v", time.Since(began))
@@ -427,13 +430,13 @@ func TestReadOfAStreamSurvivesAHalfClose(t *testing.T) {
 		h := hold(t)
 		h.hand()
 		s := h.old.Session(t, commandtest.AWriteSecret)
-		expect(t, h.old, s, "SET k v", "+OK")
+		exectest.Expect(t, h.old, s, "SET k v", "+OK")
 		s.OnBlockingWait(func() func() {
 			s.Close()
 			return func() {}
 		})
 		h.old.Node.OnWaitApplied = func(uint64) error { return nil }
-		expect(t, h.old, s, "XREAD STREAMS x 0", "*-1")
+		exectest.Expect(t, h.old, s, "XREAD STREAMS x 0", "*-1")
 	})
 }
 
@@ -443,7 +446,7 @@ func TestRetriedExecCountsOnce(t *testing.T) {
 		h := hold(t)
 		s := h.old.Session(t, commandtest.AWriteSecret)
 		h.old.Node.Data.StopWrites(store.Quiesced)
-		reply := h.say(s, words("MULTI", "SET k v", "EXEC")...)
+		reply := h.say(s, exectest.Words("MULTI", "SET k v", "EXEC")...)
 		h.old.Node.Data.ResumeAsPrimary()
 		if got := reply() + h.old.Do(t, s, "INFO", "commandstats"); !strings.Contains(got, "*1\r\n+OK\r\n") || !strings.Contains(got, "cmdstat_exec:calls=1,") {
 			t.Errorf("got %q", got)

@@ -38,7 +38,7 @@ import (
 //	----
 //	(integer) 5
 //
-// To write the replies of a real server into the files: ATOLL_LONG=1 go test ./datanode/command -run
+// To write the replies of a real server into the files: ATOLL_LONG=1 go test ./datanode/command/family -run
 // TestTranscripts/redis -rewrite
 func Transcripts(t *testing.T, dir string, open func(t *testing.T) Conn) {
 	walkTranscripts(t, dir, open, false)

@@ -13,6 +13,6 @@
 //     rows. Parse the arguments and make all checks before the first write, because an error reply doesn't undo writes.
 //  3. Add its syntax to its group's file in ../internal/handler/reference/syntax for clients' hints, and run
 //     go test ./datanode/command -run TestCommandReference -update.
-//  4. Add examples to ../testdata/transcript, which also runs against redis-server. Add a call to
+//  4. Add examples to testdata/transcript, which also runs against redis-server. Add a call to
 //     ../stats_counters_test.go, which compares the keyspace hits and misses with those of Redis.
 package family

@@ -1,0 +1,9 @@
+package searchcmd_test
+
+import (
+	"testing"
+
+	"github.com/atolldb/atoll/internal/testkit/maintest"
+)
+
+func TestMain(m *testing.M) { maintest.Run(m) }
