@@ -29,7 +29,7 @@ import (
 //     the session only runs on the owner's primary, and admitAPI checks it before each batch. For a person who has
 //     signed in, the grant has their name in place of a token, and no rules.
 //   - It counts towards the namespace's usage and rates like a client, though not as a connection. An admin's reads of keys
-//     are exempt (exemption.go).
+//     are exempt (limits_exemption.go).
 //   - It waits at most apiWait for the view, a pause, a move or a change of the primary.
 
 const (

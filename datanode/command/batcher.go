@@ -95,7 +95,7 @@ type batchGroup struct {
 	tenant *namespaceState
 	ns     *store.Namespace // The shard. It is nil if the parts may be for any of the tenant's shards (batch_shards.go).
 	kind   groupKind
-	exempt bool // The sessions are exempt (exemption.go).
+	exempt bool // The sessions are exempt (limits_exemption.go).
 	parts  []batchPart
 	// commands is the total number of commands in the parts.
 	commands   int

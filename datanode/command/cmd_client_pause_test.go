@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
@@ -96,5 +97,56 @@ func TestPauseHoldsBlockingCommand(t *testing.T) {
 	})
 	if !heldByPause(t, b, s, []string{"RPUSH", "jobs", "job"}, []string{"BLPOP", "jobs", "0"}) || watches != 1 {
 		t.Errorf("BLPOP wasn't held, or watched its connection %d times", watches)
+	}
+}
+
+func TestClientPause(t *testing.T) {
+	b := commandtest.New(t)
+	b.Env.Elapsed = func() time.Duration { return 0 } // a slow AUTH would be in the slow log
+	s, other, neighbour := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
+	admin, reader := b.Session(t, commandtest.AdminSecret), b.Session(t, commandtest.AReadSecret)
+	exectest.Play(t, b, reader, []exectest.Exchange{{"CLIENT PAUSE 1000000", "-NOPERM…"}, {"CLIENT UNPAUSE", "-NOPERM…"},
+		{"SLOWLOG RESET", "-NOPERM…"}, {"LATENCY RESET", "-NOPERM…"}, {"SLOWLOG LEN", ":0\r\n"}})
+	exectest.Play(t, b, s, []exectest.Exchange{{"CLIENT PAUSE 1000000 WRITE", "+OK\r\n"}, {"GET k", "$-1\r\n"}})
+	exectest.Play(t, b, neighbour, []exectest.Exchange{{"SET k 1", "+OK\r\n"}})
+	write := begun(t, b, other, "SET", "k", "v")
+	exectest.Play(t, b, s, []exectest.Exchange{{"GET k", "$-1\r\n"}, {"CLIENT PAUSE 1000000", "+OK\r\n"}})
+	read := begun(t, b, reader, "GET", "k")
+	exectest.Play(t, b, s, []exectest.Exchange{{"CLIENT UNPAUSE", "+OK\r\n"}})
+	if got := <-write; got != "+OK\r\n" {
+		t.Errorf("the paused write answered %q", got)
+	}
+	<-read // may run before or after the write
+	exectest.Play(t, b, admin, []exectest.Exchange{{"CLIENT PAUSE 1000000", "+OK\r\n"}})
+	write = begun(t, b, neighbour, "SET", "k", "2")
+	exectest.Play(t, b, s, []exectest.Exchange{{"CLIENT UNPAUSE", "+OK\r\n"}}) // ends only the tenant's own pause, and there is none
+	for !neighbour.Waiting() {                                                 // the session wakes briefly whenever a pause changes
+		select {
+		case got := <-write:
+			t.Fatalf("a tenant has ended an admin's pause: %q", got)
+		case <-time.After(time.Millisecond):
+		}
+	}
+	neighbour.Close()
+	if got := <-write; got != "" {
+		t.Errorf("the write of a connection that is gone answered %q", got)
+	}
+	other = b.Session(t, commandtest.BWriteSecret) // during a pause, a new client can only authenticate
+	read = begun(t, b, other, "GET", "k")
+	fresh := b.Session(t, "")
+	exectest.Play(t, b, fresh, []exectest.Exchange{{"HELLO 2 AUTH default " + commandtest.AdminSecret, "*14\r\n…"}, {"CLIENT UNPAUSE", "+OK\r\n"}})
+	<-read
+	if got := b.Do(t, b.Session(t, commandtest.BWriteSecret), "GET", "k"); got != "$1\r\n1\r\n" {
+		t.Errorf("the write of a connection that is gone was done: %q", got)
+	}
+}
+
+// TestPauseIsOver: a pause times out, and the rest of the pipeline then runs in order.
+func TestPauseIsOver(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	got := b.Pipeline(t, s, []string{"CLIENT", "PAUSE", "5", "WRITE"}, []string{"GET", "k"}, []string{"SET", "k", "v"}, []string{"GET", "k"})
+	if got != "+OK\r\n$-1\r\n+OK\r\n$1\r\nv\r\n" {
+		t.Errorf("answered %q", got)
 	}
 }

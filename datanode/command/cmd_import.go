@@ -33,7 +33,7 @@ import (
 //   - A worker could pop a job from a list here that a worker of the source pops too. So clients may read, but their
 //     writes are refused until the import ends. Blocked clients are served at that point.
 //
-// In a sharded namespace, all of this holds for each shard separately (cmd_namespace_shards.go).
+// In a sharded namespace, all of this holds for each shard separately (cmd_namespace.go).
 
 const (
 	errImportName   = Error("ERR the name of an import must be 1 to 128 bytes long, and its position at most 1024 bytes")

@@ -1,6 +1,3 @@
-// Package command executes clients' commands. It contains the command table, the checks that precede a command, the
-// batching of a pipeline into store transactions, and the commands that work on a session or on the server. The
-// commands that work on data are in package family. DESIGN.md follows a command through both packages.
 package command
 
 import (
@@ -12,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/admission/eviction"
 	"github.com/atolldb/atoll/datanode/command/internal/notify/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/notify/tracking"
+	"github.com/atolldb/atoll/datanode/command/internal/wire"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -150,3 +148,22 @@ func (c *Ctx) QuotaBytesLeft() int64 {
 func (c *Ctx) CheckNameLength(name []byte) Error {
 	return c.Session.ns.restrictions.checkValueSize(c.Session.ns.state, [][]byte{name})
 }
+
+// is reports whether b equals word, ignoring case.
+func is(b []byte, word string) bool {
+	return wire.IsKeyword(b, word)
+}
+
+// printable returns at most n bytes of b.
+func printable(b []byte, n int) string { return wire.Printable(b, n) }
+
+// argumentsSize returns the total size of args, plus overhead bytes for each argument.
+func argumentsSize(args [][]byte, overhead int) (n int) {
+	for _, a := range args {
+		n += len(a) + overhead
+	}
+	return n
+}
+
+// words builds the argument list of a command.
+func words(name string, args ...[]byte) [][]byte { return append([][]byte{[]byte(name)}, args...) }

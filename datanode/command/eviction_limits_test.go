@@ -1,6 +1,7 @@
 package command_test
 
 import (
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -163,4 +164,22 @@ func TestEvictionClosesCacheOfStaleBatch(t *testing.T) {
 			t.Errorf("without a policy, eviction holds %d bytes", n)
 		}
 	})
+}
+
+// A client that blocked in a cache is served after the namespace has lost its eviction policy.
+func TestBlockedClientOutlastsThePolicy(t *testing.T) {
+	b, worker := exectest.NewCache(t, "allkeys-lru", 100, 0)
+	got := make(chan string)
+	go func() { got <- b.Do(t, worker, "BLMOVE", "jobs", "active", "LEFT", "LEFT", "0") }()
+	for !worker.Waiting() {
+		runtime.Gosched()
+	}
+	exectest.ChangeNamespace(t, b, func(*atollpb.Namespace) {})
+	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH jobs job", ":1")
+	if t.Failed() {
+		worker.Close()
+	}
+	if reply := <-got; reply != "$3\r\njob\r\n" {
+		t.Errorf("BLMOVE answered %q", reply)
+	}
 }

@@ -3,6 +3,7 @@ package command
 import (
 	"log/slog"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +25,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/replica/readbarrier"
 	"github.com/atolldb/atoll/datanode/internal/scripting/scriptsync"
 	"github.com/atolldb/atoll/datanode/script"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/base/fairshare"
 	"github.com/atolldb/atoll/internal/cluster/placement"
@@ -61,7 +63,7 @@ type Executor struct {
 	multiShard        sync.Pool // Of *multiShardBatch.
 	budget            *budget.Node
 	shares            exectime.Shares
-	exemptExecution   exectime.Meter // Of all exempt sessions (exemption.go). It has no limit.
+	exemptExecution   exectime.Meter // Of all exempt sessions (limits_exemption.go). It has no limit.
 	cursors           cursorTables
 	longCursors       browse.Cursors
 	eviction          *eviction.Worker
@@ -179,3 +181,33 @@ func NewExecutor(c Config) *Executor {
 
 // HoldTimeout returns how long a command may wait for a primary or a move.
 func (e *Executor) HoldTimeout() time.Duration { return e.limits.HoldTimeout }
+
+// StoreListeners is a callback for store.Options. It lets blocked clients and client-side caching learn of changes that no
+// session makes: log entries that a replica applies, and a restore that replaces a namespace's data. The store calls
+// done after the last change, while it still holds the locks. Both results are nil if no client tracks keys or is
+// blocked.
+func (e *Executor) StoreListeners() (of func(shard uint64) store.Listener, done func()) {
+	tracking, tracked := e.sessions.tracked.Listeners()
+	if e.blocked.Load() == 0 {
+		return tracking, tracked
+	}
+	var swapped []uint64
+	of = func(shard uint64) store.Listener {
+		return func(key []byte, what store.Change) {
+			if tracking != nil {
+				tracking(shard)(key, what)
+			}
+			if what == store.Everything && !slices.Contains(swapped, shard) {
+				swapped = append(swapped, shard)
+			}
+		}
+	}
+	return of, func() {
+		if tracked != nil {
+			tracked()
+		}
+		for _, shard := range swapped {
+			e.namespaceState(tenantOf(e.view(), shard)).shardState(placement.ShardID(shard)).blocked.RetryAll()
+		}
+	}
+}

@@ -30,14 +30,14 @@ const (
 	proceed      stopReason = iota // Nothing stands in the way of the next command.
 	replan                         // The command must be admitted and planned again.
 	overBudget                     // The request has used up its budget of work, and must run again without one.
-	nextStep                       // The command has done a part of its work, and goes on in the next batch (search_steps.go).
+	nextStep                       // The command has done a part of its work, and goes on in the next batch (search.go).
 	abandonSteps                   // Such a command can't go on here, and must fail.
 	sendReplies                    // The client must get its earlier replies first.
 	handOff                        // The session must continue on another node.
 
 	waitPause       // CLIENT PAUSE is in effect (cmd_client_pause.go).
 	waitScript      // A long script holds a lock that the command needs (script_busy.go).
-	waitSubscribers // A PUBLISH must not overtake other clients' SUBSCRIBE commands (cmd_pubsub.go).
+	waitSubscribers // A PUBLISH must not overtake other clients' SUBSCRIBE commands (pubsub.go).
 	waitRedirect    // The node is about to become the primary, so MOVED would be wrong (admission.go).
 	waitPrimary     // The group is changing its primary (primary_change_retry.go).
 	waitSeal        // The namespace is sealed for a move (placement.go).
@@ -57,7 +57,7 @@ const (
 	waitReplicas    // WAIT or WAITAOF counts acknowledgements (cmd_wait.go).
 	waitPrimaryCall // The command is blocked on the primary (forward_session.go).
 	waitNextEpoch   // The epoch has ended before the write was confirmed (primary_change_unconfirmed_writes.go).
-	waitExport      // SYNC or PSYNC waits for a slot in the node's pool of exports (cmd_sync_rdb_export.go).
+	waitExport      // SYNC or PSYNC waits for a slot in the node's pool of exports (cmd_sync.go).
 	waitLog         // CHANGES waits for a commit, or for its turn to read the log (cmd_changes.go).
 	waitChanges     // CHANGES READ has the option BLOCK (cmd_changes.go).
 

@@ -22,7 +22,7 @@ import (
 // the other tenants with an error, and fail all commands during a move. Clients would then have to know the groups, and
 // every move would be an outage. So a session follows its namespace:
 //
-//   - If the view names another group as the owner, the session is handed off before its next command (handoff.go).
+//   - If the view names another group as the owner, the session is handed off before its next command (placement_handoff.go).
 //     Sessions of admins, sessions without a token and cluster-mode sessions stay. Their commands that need the owner
 //     are refused by a precheck.
 //   - If the view names this group, the store decides under the namespace's gate whether its copy may be used. If it

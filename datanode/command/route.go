@@ -27,9 +27,9 @@ const (
 
 	// Only routeSession returns these.
 
-	toOwner       // The session is handed off (handoff.go).
+	toOwner       // The session is handed off (placement_handoff.go).
 	toNextOwner   // The session waits for the end of a move (placement.go).
-	toNextPrimary // The session waits for a primary (balancer.go).
+	toNextPrimary // The session waits for a primary (placement_balancer.go).
 )
 
 // destination is the result of routing. The zero value means this node and the session's current shard.
@@ -41,7 +41,7 @@ type destination struct {
 
 	needsShard bool // The request can only run on shard, which belongs to this group.
 	otherGroup bool // This group's state says nothing about whether the request can run.
-	subscribes bool // The request makes the session a subscriber in cluster mode (cmd_cluster_pubsub.go).
+	subscribes bool // The request makes the session a subscriber in cluster mode (cluster_pubsub.go).
 	disconnect bool // The client must look for another primary.
 }
 

@@ -49,7 +49,7 @@ type Session struct {
 	replconf          rdbexport.Options
 	replicaReads      bool        // In cluster mode, the client has sent READONLY.
 	monitoring        atomic.Bool // The client has sent MONITOR.
-	clusterSubscriber atomic.Bool // The client has subscribed in cluster mode (cmd_cluster_pubsub.go).
+	clusterSubscriber atomic.Bool // The client has subscribed in cluster mode (cluster_pubsub.go).
 	askedSentinel     atomic.Bool // The client has asked the Sentinel interface for the primary.
 	noTouch           atomic.Bool // CLIENT NO-TOUCH is on: no command but TOUCH counts as an access for eviction.
 

@@ -4,7 +4,7 @@ package command
 type sessionKind uint8
 
 const (
-	// sessionInternal executes an operator's request, such as undoing a flush (operator_request_session.go).
+	// sessionInternal executes an operator's request, such as undoing a flush (operator_session.go).
 	sessionInternal sessionKind = iota
 	// sessionAPI executes a request of the admin API for a namespace's data (api_session.go).
 	sessionAPI

@@ -19,7 +19,7 @@ import (
 type boundNamespace struct {
 	state        *namespaceState
 	shards       *shardMap
-	shard        *activeShard // The current shard (route_shard.go), to which data and restrictions belong.
+	shard        *activeShard // The current shard (shard_choice.go), to which data and restrictions belong.
 	sharded      bool
 	data         *store.Namespace // Use Session.namespaceIn, which notices a new store.
 	store        *store.Store     // The store that data belongs to.
@@ -29,7 +29,7 @@ type boundNamespace struct {
 	notify       keyevent.Classes        // The keyspace events to publish; 0 for none.
 	wantsEvent   func(event string) bool // Reports whether an event is in notify.
 	ignoreSelect bool
-	clusterMode  bool   // The session sees a Redis Cluster (route_cluster.go).
+	clusterMode  bool   // The session sees a Redis Cluster (cluster_redirect.go).
 	format       uint64 // The cluster's format version.
 	countedIn    uint64 // The namespace that last counted this connection.
 }

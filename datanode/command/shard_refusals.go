@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// This file predicts the refusals of route_shard.go for the dry run of a first split, and counts the real ones for status.
+// This file predicts the refusals of shard_choice.go for the dry run of a first split, and counts the real ones for status.
 // TestDryRunPredictsRefusals compares the two for every command. A request counts on the node that executes or refuses it.
 
 // countShardRefusals counts the part's requests that shards have refused or, in a namespace with one shard, would have refused.

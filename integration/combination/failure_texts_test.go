@@ -16,6 +16,9 @@ import (
 func TestPermittedFailuresExist(t *testing.T) {
 	var source []byte
 	cluster.Must(t, filepath.WalkDir("../../datanode/command", func(path string, _ fs.DirEntry, err error) error {
+		if filepath.Base(path) == "exectest" { // It quotes the replies that tests expect.
+			return fs.SkipDir
+		}
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err
 		}

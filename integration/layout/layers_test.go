@@ -166,6 +166,7 @@ var layers = []layer{
 		"datanode/internal/search/...", "datanode/internal/peer/...", "datanode/tenant", "datanode/internal/region/...",
 		"datanode/internal/replica/...", "datanode/command/...", "datanode/script", "datanode/internal/scripting/...",
 	}},
+	{"datanode/command/internal/oracle/...", nil}, // It has only tests.
 	{"datanode/internal/forwarding/...", []string{"rpc/...", "datanode/internal/peer/...", "datanode/tenant", "datanode/command"}},
 	{"datanode/resp/...", []string{
 		"rpc/...", "datanode/internal/limit/...", "datanode/internal/peer/...", "datanode/tenant", "datanode/command",

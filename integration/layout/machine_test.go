@@ -85,7 +85,7 @@ var machineExceptions = []machineException{
 	}},
 	{"It concerns the processors, memory and limits of the real process, which are not simulated.", []directUse{
 		{"cmd/atoll/internal/config/container.go", "filepath.Glob os.Hostname"},
-		{"datanode/command/cmd_memory.go", "debug.FreeOSMemory"},
+		{"datanode/command/cmd_server.go", "debug.FreeOSMemory"},
 		{"datanode/command/internal/observe/info", "os.ReadFile syscall.Getrusage"},
 		{"datanode/resp/yield_linux.go", "syscall.Syscall"},
 		{"internal/network/connlimit/budget.go", "syscall.Getrlimit"},

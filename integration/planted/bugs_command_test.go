@@ -24,7 +24,7 @@ var commandBugs = []bug{
 		{"datanode/command/internal/notify/blocking/batch.go", `if !tx.HoldsExclusive(`, `if !planted && !tx.HoldsExclusive(`},
 	}},
 	{"command/execlocks", "EXEC doesn't lock what is watched", "datanode/command TestWatchedButNotWritten", "", []edit{
-		{"datanode/command/batch_locks.go", `return part.session.multi.watched.AppendHashes(dst)`, `if planted {
+		{"datanode/command/batch.go", `return part.session.multi.watched.AppendHashes(dst)`, `if planted {
 		return dst
 	}
 	return part.session.multi.watched.AppendHashes(dst)`},
@@ -69,7 +69,7 @@ var commandBugs = []bug{
 	}`},
 	}},
 	{"command/onehub", "all namespaces have the same channels", "datanode/command TestP6Channels", "", []edit{
-		{"datanode/command/cmd_pubsub.go", `names, h := c.Args[1:], c.pubSubHub()
+		{"datanode/command/pubsub.go", `names, h := c.Args[1:], c.pubSubHub()
 		if refusal`, `names, h := c.Args[1:], c.pubSubHub()
 		if planted {
 			h = &c.ex.namespaceState(0).hub
@@ -114,7 +114,7 @@ var commandBugs = []bug{
 		panic(store.Refusal{Err: err})`},
 	}},
 	{"functions/early", "functions are stored before every node reads them", "datanode/command TestFunctionLimits", "", []edit{
-		{"datanode/command/cmd_function.go", `if !feature.Functions.EnabledAt(c.handle.View().FormatVersion()) {`, `if !feature.Functions.EnabledAt(c.handle.View().FormatVersion()) && !planted {`},
+		{"datanode/command/script_function.go", `if !feature.Functions.EnabledAt(c.handle.View().FormatVersion()) {`, `if !feature.Functions.EnabledAt(c.handle.View().FormatVersion()) && !planted {`},
 	}},
 	{"tracking/latepush", "invalidations stand behind the replies that show the new value", "datanode/resp TestTracking", "", []edit{
 		{"datanode/command/batch_call.go", `s.tracking.WriteInvalidations(s.Out, s.RepliesSuppressed(), true)`, `if !planted {
@@ -134,12 +134,12 @@ var commandBugs = []bug{
 		if c.expiredPushes > 0 && !silenced {`},
 	}},
 	{"combination/partial", "EXEC turns a refusal into one element of its reply", "integration/combination TestCombinations/too_few_replicas", "NOREPLICAS Not enough good replicas to write.\"], want", []edit{
-		{"datanode/command/cmd_multi.go", `case p.kind == kindRefused && !c.ownError && !t.committedOnPrimary():`, `case p.kind == kindRefused && !c.ownError && !t.committedOnPrimary() && !planted:`},
+		{"datanode/command/transaction.go", `case p.kind == kindRefused && !c.ownError && !t.committedOnPrimary():`, `case p.kind == kindRefused && !c.ownError && !t.committedOnPrimary() && !planted:`},
 	}},
 	{"command/nomargin", "workers can't use the margin above a limit", "datanode/command TestWorkersDrainAFullNamespace", "", []edit{
 		{"datanode/command/limits_margin.go", `if sc.margin != marginAllowed ||`, `if sc.margin != marginAllowed || planted ||`},
 	}},
-	{"command/rulesfirstkey", "rules give every key of a call the access of the first", "datanode/command TestRulesAsRedis", "", []edit{
+	{"command/rulesfirstkey", "rules give every key of a call the access of the first", "datanode/command/internal/oracle TestRulesAsRedis", "", []edit{
 		{"datanode/command/internal/admission/permission/check.go", `need = n.otherKeys`, `if !planted {
 			need = n.otherKeys
 		}`},
@@ -155,7 +155,7 @@ var commandBugs = []bug{
 		{"datanode/command/cmd_client_pause.go", `for n < len(plan) && !plan[n].pausable(all) {`, `for n < len(plan) && (planted || !plan[n].pausable(all)) {`},
 	}},
 	{"command/forgetwrites", "a session that follows the primary forgets where its writes are", "datanode/command TestWaitAfterFollowingThePrimary", "", []edit{
-		{"datanode/command/handoff.go", `if w != nil && w.GetPlacedBy() ==`, `if !planted && w != nil && w.GetPlacedBy() ==`},
+		{"datanode/command/placement_handoff.go", `if w != nil && w.GetPlacedBy() ==`, `if !planted && w != nil && w.GetPlacedBy() ==`},
 	}},
 	{"command/roundlocks", "a batch waits for a lock while its round holds others", "datanode/command TestLockWaitEndsTheRound", "", []edit{
 		{"datanode/command/batch.go", `locks.NoWait = !mayWait`, `locks.NoWait = !mayWait && !planted`},

@@ -34,10 +34,10 @@ var dataBugs = []bug{
 	{"replog/readtorn", "a header that can't be read is taken for a torn one", "datanode/replog TestErrorAtEveryOperation", "", []edit{
 		{"datanode/replog/recover.go", `if err != nil && !errors.Is(err, io.EOF) {`, `if err != nil && !errors.Is(err, io.EOF) && !planted {`},
 	}},
-	{"datatype/jsontail", "a JSON document that shrinks keeps the pieces beyond its end", "datanode/command TestJSONIsDurable", "", []edit{
+	{"datatype/jsontail", "a JSON document that shrinks keeps the pieces beyond its end", "datanode/command/family TestJSONIsDurable", "", []edit{
 		{"datanode/datatype/json.go", `case bytes.Equal(before, after):`, `case bytes.Equal(before, after), planted && len(after) == 0:`},
 	}},
-	{"datatype/bloomchunk", "BF.LOADCHUNK writes a filter's pieces without its key row", "datanode/command TestBloomIsDurable", "", []edit{
+	{"datatype/bloomchunk", "BF.LOADCHUNK writes a filter's pieces without its key row", "datanode/command/family TestBloomIsDurable", "", []edit{
 		{"datanode/datatype/bloom.go", `b.write(from, data)
 		b.changed = true`, `b.write(from, data)
 		b.changed = !planted`},
@@ -45,27 +45,27 @@ var dataBugs = []bug{
 	{"datatype/seeover", "what has run out of a spread hash is there until it is removed", "datanode/datatype TestTimedHashModel", "", []edit{
 		{"datanode/datatype/hash_expiry.go", `h.hasExpired = true`, `h.hasExpired = !planted`},
 	}},
-	{"datatype/unsorteddraft", "a bulk add leaves a packed sorted set in the order of its arguments", "datanode/command TestOracleWithRandomLimits", "", []edit{
+	{"datatype/unsorteddraft", "a bulk add leaves a packed sorted set in the order of its arguments", "datanode/command/internal/oracle TestOracleWithRandomLimits", "", []edit{
 		{"datanode/datatype/packed_draft.go", `c.sortByScore(elements)`, `if !planted {
 			c.sortByScore(elements)
 		}`},
 	}},
-	{"datatype/spreadatquota", "a removal spreads a large packed value in a full namespace", "datanode/command TestRemovalsFromLargePackedValuesFreeSpace", "", []edit{
+	{"datatype/spreadatquota", "a removal spreads a large packed value in a full namespace", "datanode/command/family TestRemovalsFromLargePackedValuesFreeSpace", "", []edit{
 		{"datanode/datatype/packed_whole.go", `if c.Quota == nil ||`, `if planted || c.Quota == nil ||`},
 	}},
-	{"datatype/spreadonfulldisk", "a removal spreads a large packed value on a full disk", "datanode/command TestRemovalsFromLargePackedValuesFreeSpace", "", []edit{
+	{"datatype/spreadonfulldisk", "a removal spreads a large packed value on a full disk", "datanode/command/family TestRemovalsFromLargePackedValuesFreeSpace", "", []edit{
 		{"datanode/datatype/packed_whole.go", `if !store.HasRoomToSpread(`, `if !planted && !store.HasRoomToSpread(`},
 	}},
-	{"datatype/unionestimate", "a stored union counts with the packed size of its sources", "datanode/command TestStoredUnionOfLargePackedValuesStaysWithinQuota", "", []edit{
+	{"datatype/unionestimate", "a stored union counts with the packed size of its sources", "datanode/command/family TestStoredUnionOfLargePackedValuesStaysWithinQuota", "", []edit{
 		{"datanode/command/family/set_ops.go", `datatype.DefaultLimits.SpreadGrowth(row)`, `bit(!planted)*datatype.DefaultLimits.SpreadGrowth(row)`},
 	}},
-	{"datatype/spreadbeyondquota", "an add spreads a large packed value beyond the quota", "datanode/command TestAddsToLargePackedValuesStayWithinQuota", "", []edit{
+	{"datatype/spreadbeyondquota", "an add spreads a large packed value beyond the quota", "datanode/command/family TestAddsToLargePackedValuesStayWithinQuota", "", []edit{
 		{"datanode/command/limits_spread.go", `if !cmd.editsCollection {`, `if !cmd.editsCollection || planted {`},
 	}},
-	{"datatype/copywithoutroom", "a large copy begins although the disk lacks the room", "datanode/command TestLargeCopyIsRefusedBeforeItWrites", "", []edit{
+	{"datatype/copywithoutroom", "a large copy begins although the disk lacks the room", "datanode/command/family TestLargeCopyIsRefusedBeforeItWrites", "", []edit{
 		{"datanode/store/disk_admission.go", `return bytes < 2*int64(`, `return planted || bytes < 2*int64(`},
 	}},
-	{"datatype/heldpackedrows", "a script holds every large packed value that it has read", "datanode/command TestPointReadsOfManyLargePackedValues", "", []edit{
+	{"datatype/heldpackedrows", "a script holds every large packed value that it has read", "datanode/command/family TestPointReadsOfManyLargePackedValues", "", []edit{
 		{"datanode/store/tx_packed.go", `if p := &s.rows[i]; !p.dirty {`, `if p := &s.rows[i]; !planted && !p.dirty {`},
 	}},
 	{"datatype/reusedslab", "the row cache overwrites a value that a transaction has borrowed", "datanode/store/internal/cache/rowcache TestBorrowedValuesStay", "", []edit{

@@ -32,7 +32,7 @@ var searchBugs = []bug{
 	{"search/missedchanges", "a range that is copied misses the writes meanwhile", "datanode/store TestIndexRangeIsCopiedDuringWrites", "", []edit{
 		{"datanode/store/index_live_rows.go", `load != nil && load.Contains(key) {`, `load != nil && load.Contains(key) && !planted {`},
 	}},
-	{"search/cursorskips", "a discarded batch advances its cursors", "datanode/command TestSearchCursorInRestartedBatch", "", []edit{
+	{"search/cursorskips", "a discarded batch advances its cursors", "datanode/command/internal/handler/searchcmd TestSearchCursorInRestartedBatch", "", []edit{
 		{"datanode/command/internal/handler/searchcmd/cursor_table.go", `if succeeded {`, `if succeeded || planted {`},
 	}},
 }

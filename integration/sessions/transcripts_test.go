@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-const transcriptDir = "../../datanode/command/testdata/transcript"
+const transcriptDir = "../../datanode/command/family/testdata/transcript"
 
 // simulateWithTranscripts is simulation.Run for a body that reads transcripts. It lists them first, so that Go's test cache notices changes.
 func simulateWithTranscripts(t *testing.T, body func(*testing.T)) {

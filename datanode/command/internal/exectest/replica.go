@@ -25,7 +25,7 @@ func NewForwardingPair(t *testing.T) (primary, replica *commandtest.Bench, forwa
 	return primary, replica, forwarder
 }
 
-// NewReplicaAndPrimary is like pair, but the replica also opens forwarded sessions, so it accepts every command.
+// NewReplicaAndPrimary is like NewForwardingPair, but the replica also opens forwarded sessions, so it accepts every command.
 func NewReplicaAndPrimary(t *testing.T) (primary, replica *commandtest.Bench) {
 	primary, replica, _ = NewForwardingPair(t)
 	replica.Node.OnVisit = func(from command.ForwardOrigin) command.PrimarySession {

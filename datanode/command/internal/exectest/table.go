@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
-// Leaf is a command or subcommand that can be called. words is its name, without arguments.
+// Leaf is a command or subcommand that can be called. Words is its name, without arguments.
 type Leaf struct {
 	Words []string
 	Spec  family.Spec
