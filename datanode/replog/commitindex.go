@@ -42,11 +42,20 @@ const wholeLog = math.MaxUint64
 
 // committed holds a log's commit index, both the value in memory and the value stored on disk.
 type committed struct {
-	known       atomic.Uint64 // The commit index, or wholeLog. On a replica it may be beyond the end of the log.
-	fromEntries uint64        // The highest commit index that Open found in an entry.
+	// known is the commit index in memory, or wholeLog. Commit raises it without a lock: a primary calls that as
+	// acknowledgements arrive, and a replica with the index that its primary sends. On a replica it may therefore be
+	// beyond the end of the log.
+	//
+	// It falls only when the store replays the log, when the node prepares to lead, and before a replica's stream
+	// begins.
+	known       atomic.Uint64
+	fromEntries uint64 // The highest commit index that Open found in an entry.
 
-	mu     sync.Mutex    // Guards the remaining fields. Taken after watermarkMu.
-	stored watermark     // The last record written to disk. Its field offset holds the commit index.
+	mu sync.Mutex // Guards the remaining fields. Taken after watermarkMu.
+	// stored is the last record that was written to disk, which may not be fsynced yet. It borrows the type of the sync
+	// watermark, with other meanings: offset is the commit index, and seq numbers the writes. The parity of seq selects
+	// one of two slots, so a torn write leaves the previous record intact.
+	stored watermark
 	synced uint64        // The sequence number of the last record that was fsynced.
 	file   vfs.File      // The file that stores the commit index. It is nil until this process has created the file.
 	grown  chan struct{} // Closed when the commit index advances. It is nil while there is no waiter.
@@ -160,9 +169,9 @@ func (l *Log) BecomeFollower() error {
 // lowerCommitIndex durably lowers the stored commit index to index.
 func (l *Log) lowerCommitIndex(index uint64) error {
 	l.committed.mu.Lock()
-	noted := l.committed.stored.offset
+	stored := l.committed.stored.offset
 	l.committed.mu.Unlock()
-	if noted <= index {
+	if stored <= index {
 		return nil
 	}
 	if err := l.storeCommitIndex(index); !errors.Is(err, diskfile.ErrNoSync) {
@@ -186,9 +195,9 @@ func fullIfUnwritten(err error) error {
 // replay the rest. Any other error is a failed fsync, and the process must exit.
 func (l *Log) PersistCommitIndex(index uint64) error {
 	l.committed.mu.Lock()
-	noted := l.committed.stored.offset
+	stored := l.committed.stored.offset
 	l.committed.mu.Unlock()
-	if index <= noted { // This is always true on a primary that commits without replicas.
+	if index <= stored { // This is always true on a primary that commits without replicas.
 		return nil
 	}
 	return fullIfUnwritten(l.storeCommitIndex(index))
@@ -200,9 +209,9 @@ var errNoWatermarkFile = errors.New("the watermark file can't be created")
 func (l *Log) storeCommitIndex(index uint64) error {
 	c := &l.committed
 	c.mu.Lock()
-	begun := c.file != nil
+	hasFile := c.file != nil
 	c.mu.Unlock()
-	if !begun { // PersistSyncWatermark creates the file that stores the commit index.
+	if !hasFile { // PersistSyncWatermark creates the file that stores the commit index.
 		if err := l.PersistSyncWatermark(); err != nil {
 			return err
 		}
@@ -217,9 +226,9 @@ func (l *Log) storeCommitIndex(index uint64) error {
 	if _, err := c.file.WriteAt(commitSlots.Encode(uint64(l.salt), next.seq, next.offset), int64(at)); err != nil {
 		return diskfile.Before(err) // The file's other slot still has the previous commit index.
 	}
-	lasting := index < c.stored.offset || index == wholeLog
+	mustSync := index < c.stored.offset || index == wholeLog
 	c.stored = next
-	if !lasting {
+	if !mustSync {
 		return nil
 	}
 	if err := l.syncCommitIndex(c.file); err != nil {
@@ -234,7 +243,9 @@ func (l *Log) storeCommitIndex(index uint64) error {
 func (l *Log) SyncStoredCommitIndex() error {
 	c := &l.committed
 	c.mu.Lock()
-	file, seq, synced := c.file, c.stored.seq, c.synced
+	file := c.file
+	seq := c.stored.seq
+	synced := c.synced
 	c.mu.Unlock()
 	if seq == synced || file == nil {
 		return nil
@@ -253,10 +264,10 @@ func (l *Log) syncCommitIndex(file vfs.File) error {
 	return nil
 }
 
-// CommitAdvanced returns a channel that is closed once the commit index exceeds the parameter told. It returns nil if this
+// CommitAdvanced returns a channel that is closed once the commit index exceeds index. It returns nil if this
 // node isn't a primary that waits for replicas (see LeadWithReplicas). A primary without replicas commits each entry when it
 // appends the entry.
-func (l *Log) CommitAdvanced(told uint64) <-chan struct{} {
+func (l *Log) CommitAdvanced(index uint64) <-chan struct{} {
 	if !l.needsAcks.Load() {
 		return nil
 	}
@@ -266,7 +277,7 @@ func (l *Log) CommitAdvanced(told uint64) <-chan struct{} {
 	if c.grown == nil {
 		c.grown = make(chan struct{})
 	}
-	if c.known.Load() > told {
+	if c.known.Load() > index {
 		done := make(chan struct{})
 		close(done)
 		return done

@@ -57,47 +57,61 @@ type Log struct {
 	opts Options
 
 	retireMu sync.Mutex // Held by ApplyRetention, which may be slow, and by TruncateAfter and Close. Taken before writeMu.
-	writeMu  sync.Mutex // held by Append and TruncateAfter
-	syncMu   sync.Mutex // Serializes fsyncs.
-	current  *segment   // The segment being written. It is nil until this process appends.
-	trash    []*segment // Segments that ApplyRetention has dropped but whose files still exist, oldest first.
+	writeMu  sync.Mutex // Held by Append, TruncateAfter and Close. Taken before mu.
+	syncMu   sync.Mutex // Serializes fsyncs. Append doesn't take it, so entries are appended during an fsync.
+
+	// current is the segment being written. It is guarded by writeMu. After Open it is nil until the first append or
+	// truncation, because a process never writes to the segments of an earlier one.
+	current *segment
+	// trash holds the segments that ApplyRetention has dropped but whose files still exist, oldest first. Readers can
+	// no longer find them.
+	trash []*segment
 
 	watermarkMu   sync.Mutex // Guards the next three fields.
 	watermarkFile vfs.File   // Records how far the log is fsynced. It is nil until this process first writes it.
-	watermarkSlot int
-	watermark     watermark
+	watermarkSlot int        // Which of the file's two copies is the newer one. The next write goes to the other.
+	watermark     watermark  // What this process has last recorded in the file.
 
 	links links
 
 	committed committed
-	needsAcks atomic.Bool // Set on a primary that needs acknowledgements from members to commit an entry.
+	// needsAcks is set on a primary that needs acknowledgements from members to commit an entry. LeadWithReplicas sets
+	// it, and BecomeFollower clears it. While it is set, Commit wakes the callers of CommitAdvanced, and LeadAlone has
+	// no effect.
+	needsAcks atomic.Bool
 
 	free     atomic.Uint64 // Free bytes on the disk.
 	scarce   atomic.Bool   // The disk is nearly full, so old segments are kept only if a reader has pinned them.
 	pinLimit atomic.Uint64 // Set by LimitPins.
 
-	mu      sync.Mutex // Guards the remaining fields.
-	segs    []*segment
+	mu   sync.Mutex // Guards the remaining fields. Append and SyncTo release it while they use the disk.
+	segs []*segment // Oldest first.
+	// state is updated only after the write or the fsync that it describes has returned, so a reader never sees an
+	// entry that is partly written. Its fields First, History and Committed are not maintained here: State fills them
+	// in.
 	state   State
 	history string
 	epochs  []group.EpochStart // Ascending. The slice is replaced, never modified.
 	salt    salt
 	grown   chan struct{} // Closed by the next append. It is nil while there is no waiter.
 	pins    map[*Pin]struct{}
-	cuts    []uint64 // The index of every truncation, so that a Reader can detect that it has lost its position.
-	closed  bool
-	failed  error // Set once the content of the disk is unknown. Every later write fails with it.
+	// cuts has the index of every truncation by this process, in order. New entries reuse the indexes after a
+	// truncation, so a Reader can't tell from an index that it has lost its position. It remembers how many elements it
+	// has seen instead, and checks the later ones.
+	cuts   []uint64
+	closed bool
+	failed error // Set once the content of the disk is unknown. Every later write fails with it.
 }
 
 // State describes the start and the end of a log.
 type State struct {
-	First        uint64 // The index of the oldest entry, or Last+1 if the log is empty.
-	Last         uint64
-	LastEpoch    uint64
-	SyncedIndex  uint64
-	Committed    uint64 // The commit index. It exceeds Last on a replica that is behind.
-	EndOffset    uint64
-	SyncedOffset uint64
+	First        uint64        // The index of the oldest entry, or Last+1 if the log is empty.
+	Last         uint64        // The last entry that was written to the page cache.
+	LastEpoch    uint64        // The epoch of that entry.
+	SyncedIndex  uint64        // The last entry that was fsynced.
+	Committed    uint64        // The commit index. It exceeds Last on a replica that is behind.
+	EndOffset    uint64        // Where the last entry ends, in bytes. Offsets count records only, and continue across segments.
+	SyncedOffset uint64        // Where the last fsynced entry ends.
 	Syncs        uint64        // The number of fsyncs by this process.
 	SyncTime     time.Duration // Their total duration.
 	History      string
@@ -132,25 +146,27 @@ func (l *Log) Append(rec []byte) error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
 	l.mu.Lock()
-	st, err := l.state, l.checkWritableLocked()
+	state := l.state
+	err = l.checkWritableLocked()
 	l.mu.Unlock()
 	switch {
 	case err != nil:
 		return err
-	case index != st.Last+1 || epoch < st.LastEpoch:
-		return fmt.Errorf("%w: got entry %d of epoch %d after entry %d of epoch %d", ErrOrder, index, epoch, st.Last, st.LastEpoch)
+	case index != state.Last+1 || epoch < state.LastEpoch:
+		return fmt.Errorf("%w: got entry %d of epoch %d after entry %d of epoch %d", ErrOrder, index, epoch, state.Last, state.LastEpoch)
 	}
 	seg := l.current
+	// A segment with a lastSum was full after its last entry. It stays closed even if the size limit has risen since.
 	if seg == nil || seg.lastSum != nil || l.segmentFull(seg) {
-		next, err := l.rollSegment(st)
+		next, err := l.rollSegment(state)
 		if err != nil {
 			return fmt.Errorf("%w: new segment: %w", ErrFull, err)
 		}
 		seg = next
 	}
-	sealRecord(rec, l.salt, st.SyncedOffset)
-	if n, err := seg.write(rec); err != nil {
-		return l.undoWrite(seg, n, err)
+	sealRecord(rec, l.salt, state.SyncedOffset)
+	if written, err := seg.write(rec); err != nil {
+		return l.undoWrite(seg, written, err)
 	}
 	if startsEpoch {
 		l.setHistory(history)
@@ -203,6 +219,7 @@ func (l *Log) undoWrite(seg *segment, n int, cause error) error {
 	return fmt.Errorf("%w: %w", ErrFull, cause)
 }
 
+// publishAppend makes a record of the given size, which was just written to seg, visible to readers.
 func (l *Log) publishAppend(seg *segment, index, epoch uint64, size int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -221,32 +238,32 @@ func (l *Log) publishAppend(seg *segment, index, epoch uint64, size int) {
 // rollSegment starts a new segment. The previous segment isn't fsynced until the next Sync. A crash before that may tear a
 // record in the previous segment but leave valid records in the new segment. Open then discards everything from the
 // torn record on.
-func (l *Log) rollSegment(st State) (*segment, error) {
+func (l *Log) rollSegment(state State) (*segment, error) {
 	l.mu.Lock()
-	h := segmentHeader{
-		seq: 1, firstIndex: st.Last + 1, baseOffset: st.EndOffset, synced: st.SyncedOffset,
-		prevEpoch: st.LastEpoch, salt: l.salt, history: l.history,
+	header := segmentHeader{
+		seq: 1, firstIndex: state.Last + 1, baseOffset: state.EndOffset, synced: state.SyncedOffset,
+		prevEpoch: state.LastEpoch, salt: l.salt, history: l.history,
 	}
 	if n := len(l.segs); n > 0 {
-		h.seq = l.segs[n-1].seq + 1
+		header.seq = l.segs[n-1].seq + 1
 	}
 	l.mu.Unlock()
 	if l.current != nil && l.current.lastSum != nil {
-		h.prevSum = l.current.lastSum
-	} else if sum, err := l.EntryChecksum(st.Last); err == nil { // Ignore an error here. A later read reports any damage.
-		h.prevSum = sum
+		header.prevSum = l.current.lastSum
+	} else if sum, err := l.EntryChecksum(state.Last); err == nil { // Ignore an error here. A later read reports any damage.
+		header.prevSum = sum
 	}
-	path := l.opts.FS.PathJoin(l.opts.Dir, segmentName(h.seq))
-	f, err := l.opts.FS.Create(path, vfs.WriteCategoryUnspecified)
+	path := l.opts.FS.PathJoin(l.opts.Dir, segmentName(header.seq))
+	file, err := l.opts.FS.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := f.WriteAt(h.encode(), 0); err != nil {
-		return nil, errors.Join(err, f.Close(), l.opts.FS.Remove(path))
+	if _, err := file.WriteAt(header.encode(), 0); err != nil {
+		return nil, errors.Join(err, file.Close(), l.opts.FS.Remove(path))
 	}
 	seg := &segment{
-		segmentHeader: h, file: f, path: path, end: h.baseOffset, last: h.firstIndex - 1,
-		epoch: h.prevEpoch, marks: []mark{}, dirty: true, fresh: true, writtenMS: l.opts.Now().UnixMilli(),
+		segmentHeader: header, file: file, path: path, end: header.baseOffset, last: header.firstIndex - 1,
+		epoch: header.prevEpoch, marks: []mark{}, dirty: true, fresh: true, writtenMS: l.opts.Now().UnixMilli(),
 	}
 	l.mu.Lock()
 	l.segs = append(l.segs, seg)
@@ -260,9 +277,13 @@ func (l *Log) rollSegment(st State) (*segment, error) {
 func (l *Log) Sync() error { return l.SyncTo(^uint64(0)) }
 
 // SyncTo returns once entries up to index, or all that were appended, are fsynced.
+//
+// Concurrent callers share fsyncs. Each fsync covers everything that was appended before it began, so a caller that has
+// waited for syncMu often finds that its entry is already covered.
 func (l *Log) SyncTo(index uint64) error {
 	l.mu.Lock()
-	done, err := l.state.SyncedIndex >= index, l.failed
+	done := l.state.SyncedIndex >= index
+	err := l.failed
 	l.mu.Unlock()
 	if done || err != nil {
 		return err
@@ -275,7 +296,7 @@ func (l *Log) SyncTo(index uint64) error {
 		return l.failed
 	}
 	var dirty []*segment
-	fresh := false
+	fresh := false // Whether the directory has a new file, and so needs an fsync too.
 	for _, s := range l.segs {
 		if s.dirty {
 			s.dirty = false // An append during the fsync sets the flag again.
@@ -325,7 +346,9 @@ func (l *Log) Wait(ctx context.Context, index uint64) error {
 		if l.grown == nil {
 			l.grown = make(chan struct{})
 		}
-		have, closed, grown := l.state.Last >= index, l.closed, l.grown
+		have := l.state.Last >= index
+		closed := l.closed
+		grown := l.grown
 		l.mu.Unlock()
 		if closed {
 			return ErrClosed
@@ -364,7 +387,8 @@ func (l *Log) Close() error {
 	for _, s := range append(l.trash, l.segs...) {
 		err = errors.Join(err, s.close())
 	}
-	if l.committed.file = nil; l.watermarkFile != nil {
+	l.committed.file = nil // It is the same file as watermarkFile.
+	if l.watermarkFile != nil {
 		err = errors.Join(err, l.watermarkFile.Close())
 	}
 	return err

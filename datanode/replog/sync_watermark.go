@@ -37,7 +37,7 @@ func (n watermark) max(other watermark) watermark {
 
 // readWatermark reads the file that records how far the log was fsynced. It returns the zero value if there is no such
 // file. It also loads the commit index, which is stored in the same file.
-func (r *recovery) readWatermark() (n watermark, err error) {
+func (r *recovery) readWatermark() (_ watermark, err error) {
 	info, err := r.opts.FS.Stat(r.opts.FS.PathJoin(r.opts.Dir, watermarkSlots.Name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return watermark{}, nil
@@ -54,46 +54,49 @@ func (r *recovery) readWatermark() (n watermark, err error) {
 }
 
 // newestSlot reads both copies of a record from the watermark file, and returns the newer valid copy.
-func (r *recovery) newestSlot(of diskfile.Slots) (n watermark, err error) {
-	slots, err := of.Read(r.opts.FS, r.opts.Dir)
+func (r *recovery) newestSlot(format diskfile.Slots) (newest watermark, err error) {
+	slots, err := format.Read(r.opts.FS, r.opts.Dir)
 	if errors.Is(err, diskfile.ErrVersion) {
 		err = fmt.Errorf("%w: %w", ErrFormat, err)
 	}
 	if err != nil {
 		return watermark{}, err
 	}
-	whole := 0
+	valid := 0
 	for _, s := range slots {
 		if s != nil && salt(s[0]) == r.log.salt {
-			whole++
-			n = n.max(watermark{s[1], s[2]})
+			valid++
+			newest = newest.max(watermark{s[1], s[2]})
 		}
 	}
-	if whole == 0 {
-		return watermark{}, &Damage{r.opts.FS.PathJoin(r.opts.Dir, of.Name), int64(of.At), "both copies of the record of the log's fsynced position are invalid"}
+	if valid == 0 {
+		return watermark{}, &Damage{r.opts.FS.PathJoin(r.opts.Dir, format.Name), int64(format.At), "both copies of the record of the log's fsynced position are invalid"}
 	}
-	return n, nil
+	return newest, nil
 }
 
-// applyWatermark raises r.synced to the offset in n, the stored record of how far the log was fsynced. It fails if the
-// segment that n names is missing, because a truncation may have created that segment, and the truncated entries would
-// reappear. The offset is ignored if the log was truncated below it after n was written.
-func (r *recovery) applyWatermark(n watermark) error {
-	newest, cut := uint64(0), false
+// applyWatermark raises r.synced to the offset in mark, the stored record of how far the log was fsynced. It fails if the
+// segment that mark names is missing, because a truncation may have created that segment, and the truncated entries would
+// reappear. The offset is ignored if the log was truncated below it after mark was written.
+func (r *recovery) applyWatermark(mark watermark) error {
+	var newest uint64
+	truncated := false
 	for _, s := range append(r.segs, r.dropped...) {
 		switch {
 		case !r.broken[s]:
 			newest = max(newest, s.seq)
-			cut = cut || s.seq > n.seq && s.baseOffset < n.offset
-		case s.seq <= n.seq:
+			if s.seq > mark.seq && s.baseOffset < mark.offset {
+				truncated = true
+			}
+		case s.seq <= mark.seq:
 			return &Damage{s.path, 0, "the segment's header is corrupt, although it was fsynced"}
 		}
 	}
-	if newest < n.seq {
-		return &Damage{r.opts.FS.PathJoin(r.opts.Dir, segmentName(n.seq)), 0, "the segment is missing, although it was fsynced"}
+	if newest < mark.seq {
+		return &Damage{r.opts.FS.PathJoin(r.opts.Dir, segmentName(mark.seq)), 0, "the segment is missing, although it was fsynced"}
 	}
-	if !cut {
-		r.synced = max(r.synced, n.offset)
+	if !truncated {
+		r.synced = max(r.synced, mark.offset)
 	}
 	return nil
 }
@@ -105,10 +108,10 @@ func (l *Log) PersistSyncWatermark() error {
 	l.watermarkMu.Lock()
 	defer l.watermarkMu.Unlock()
 	l.mu.Lock()
-	n := watermark{offset: l.state.SyncedOffset}
+	mark := watermark{offset: l.state.SyncedOffset}
 	for _, s := range l.segs {
 		if !s.fresh {
-			n.seq = s.seq
+			mark.seq = s.seq
 		}
 	}
 	closed := l.closed
@@ -116,14 +119,14 @@ func (l *Log) PersistSyncWatermark() error {
 	if closed {
 		return nil
 	}
-	if n == l.watermark {
+	if mark == l.watermark {
 		return l.SyncStoredCommitIndex()
 	}
 	var err error
 	if l.watermarkFile == nil {
-		err = l.createWatermarkFile(n)
+		err = l.createWatermarkFile(mark)
 	} else {
-		err = l.writeWatermark(n)
+		err = l.writeWatermark(mark)
 	}
 	if errors.Is(err, diskfile.ErrNoSync) {
 		return l.SyncStoredCommitIndex() // A full disk or too many open files is tolerated. The next call retries.
@@ -131,15 +134,15 @@ func (l *Log) PersistSyncWatermark() error {
 	if err != nil {
 		return l.fail(fmt.Errorf("record how far the log is fsynced: %w", err))
 	}
-	l.watermark = n
+	l.watermark = mark
 	return nil
 }
 
-// writeWatermark records n, the fsynced end of the log, by overwriting the older of the file's two copies.
-func (l *Log) writeWatermark(n watermark) error {
+// writeWatermark records mark, the fsynced end of the log, by overwriting the older of the file's two copies.
+func (l *Log) writeWatermark(mark watermark) error {
 	l.watermarkSlot = 1 - l.watermarkSlot
 	commitSeq := l.committed.lastWrittenSeq()
-	err := watermarkSlots.Overwrite(l.watermarkFile, l.watermarkSlot, uint64(l.salt), n.seq, n.offset)
+	err := watermarkSlots.Overwrite(l.watermarkFile, l.watermarkSlot, uint64(l.salt), mark.seq, mark.offset)
 	if errors.Is(err, diskfile.ErrNoSync) {
 		l.watermarkSlot = 1 - l.watermarkSlot // The slot's content is unknown, so the next write must use it again.
 	}
@@ -149,14 +152,17 @@ func (l *Log) writeWatermark(n watermark) error {
 	return err
 }
 
-// createWatermarkFile creates the file that records how far the log is fsynced, with n in both of its slots. It
+// createWatermarkFile creates the file that records how far the log is fsynced, with mark in both of its slots. It
 // replaces the file that the previous process left.
-func (l *Log) createWatermarkFile(n watermark) (err error) {
-	fs, path, c := l.opts.FS, l.opts.FS.PathJoin(l.opts.Dir, watermarkSlots.Name), &l.committed
+func (l *Log) createWatermarkFile(mark watermark) (err error) {
+	fs := l.opts.FS
+	path := fs.PathJoin(l.opts.Dir, watermarkSlots.Name)
+	c := &l.committed
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b := commitSlots.EncodeFile(watermarkSlots.EncodeFile(nil, uint64(l.salt), n.seq, n.offset), uint64(l.salt), c.stored.seq, c.stored.offset)
-	if err := diskfile.Write(fs, path, b); err != nil {
+	content := watermarkSlots.EncodeFile(nil, uint64(l.salt), mark.seq, mark.offset)
+	content = commitSlots.EncodeFile(content, uint64(l.salt), c.stored.seq, c.stored.offset)
+	if err := diskfile.Write(fs, path, content); err != nil {
 		return err
 	}
 	if l.watermarkFile, err = fs.OpenReadWrite(path, vfs.WriteCategoryUnspecified); err != nil {

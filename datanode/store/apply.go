@@ -19,7 +19,7 @@ type Applied struct {
 	// MinRevision is the highest MinRevision of all entries so far. A node may serve this data only once its view of
 	// the cluster metadata has reached that revision.
 	MinRevision uint64
-	Versions    uint64
+	Versions    uint64 // The highest Versions of all entries so far. See Store.versions.
 }
 
 // applyState belongs to the goroutine that is applying an entry.
@@ -39,43 +39,43 @@ type applyState struct {
 // order, from one goroutine at a time. The locks of the entry's keys must be held. On the primary the writing
 // transactions hold these locks, and on a replica applyNext takes them.
 //
-// rec is the encoded entry, and ends with the payload. The parameter "in" is the write buffer from which the caller
+// rec is the encoded entry, and ends with the payload. allocatedIn is the write buffer from which the caller
 // allocated rec. The caller keeps that buffer pinned.
-func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
+func (s *Store) apply(entry *replog.Entry, rec []byte, allocatedIn *writeBuffer) error {
 	s.applier.mu.Lock()
 	defer s.applier.mu.Unlock()
-	for i := range e.Deltas {
+	for i := range entry.Deltas {
 		// Update the counters before applying the rows. A new row can wake the background deletion of expired keys,
 		// which does nothing if the counters are still zero.
-		s.applyDelta(&e.Deltas[i], e.Index)
+		s.applyDelta(&entry.Deltas[i], entry.Index)
 	}
 	buffer := s.buffers.load()[0]
-	if len(e.Payload) > batchHeader {
-		// The write buffer that holds rec has been closed for flushing in the meantime. Its memory will be reused while
+	if len(entry.Payload) > batchHeader {
+		// The write buffer that holds rec may have been sealed in the meantime. Its memory will then be reused while
 		// the active buffer still needs the rows, so copy them.
-		if in != buffer {
+		if allocatedIn != buffer {
 			rec = bytes.Clone(rec)
 		}
-		if e.Subject != 0 { // A move may write a row twice, from the source's log and from its scan.
+		if entry.Subject != 0 { // A move may write a row twice, from the source's log and from its scan.
 			buffer.AllowOverwrites()
 		}
-		err := buffer.Add(rec, len(rec)-len(e.Payload))
+		err := buffer.Add(rec, len(rec)-len(entry.Payload))
 		if err == nil {
-			err = s.observeBatchRows(e.Payload, e.Index, e.TimeMS)
+			err = s.observeBatchRows(entry.Payload, entry.Index, entry.TimeMS)
 		}
 		if err != nil {
-			return fmt.Errorf("apply entry %d: %w", e.Index, err)
+			return fmt.Errorf("apply entry %d: %w", entry.Index, err)
 		}
 	}
-	st := *s.applied.Load()
-	st.Epoch, st.Index = e.Epoch, e.Index
-	st.MinRevision = max(st.MinRevision, e.MinRevision)
-	st.Versions = max(st.Versions, e.Versions)
-	if e.Kind == replog.KindEpoch {
-		st.History = string(e.Note)
+	position := *s.applied.Load()
+	position.Epoch, position.Index = entry.Epoch, entry.Index
+	position.MinRevision = max(position.MinRevision, entry.MinRevision)
+	position.Versions = max(position.Versions, entry.Versions)
+	if entry.Kind == replog.KindEpoch {
+		position.History = string(entry.Note)
 	}
-	storeMax(&s.versions, st.Versions)
-	s.applied.Store(&st)
+	storeMax(&s.versions, position.Versions)
+	s.applied.Store(&position)
 	s.appliedSignal.Wake()
 	s.sealIfFullLocked()
 	s.applier.unmeasuredBytes += len(rec)
@@ -86,29 +86,31 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 	return nil
 }
 
-func (s *Store) applyDelta(d *replog.Delta, index uint64) {
-	ks := s.Namespace(d.Namespace).keyspace(d.Keyspace)
+// applyDelta adds the changes of the entry at index to one keyspace's counters, and tells the background work that
+// depends on them. The caller holds applier.mu.
+func (s *Store) applyDelta(delta *replog.Delta, index uint64) {
+	ks := s.Namespace(delta.Namespace).keyspace(delta.Keyspace)
 	ks.indexes.lastWrite.Store(index)
-	s.disk.growth.Add(ks.ns.tenant(), d.Bytes)
-	if d.Garbage < 0 {
+	s.disk.growth.Add(ks.ns.tenant(), delta.Bytes)
+	if delta.Garbage < 0 {
 		s.removed.swept.Store(true)
 	}
-	ks.keys.Add(d.Keys)
-	if left := ks.bytes.Add(d.Bytes); d.Bytes < 0 {
-		storeMax(&ks.peakBytes, uint64(max(left-d.Bytes, 0)))
-		s.removed.bytes.Add(-d.Bytes)
-		ks.removed.Add(-d.Bytes)
-		ks.unreplaced -= d.Bytes
+	ks.keys.Add(delta.Keys)
+	if left := ks.bytes.Add(delta.Bytes); delta.Bytes < 0 {
+		storeMax(&ks.peakBytes, uint64(max(left-delta.Bytes, 0)))
+		s.removed.bytes.Add(-delta.Bytes)
+		ks.removed.Add(-delta.Bytes)
+		ks.unreplaced -= delta.Bytes
 	} else {
 		// A tenant whose keys expire or are evicted as fast as it writes new ones fills the write buffer soon enough.
 		// Counting its deletions would cause many small flushes, and so multiply the work of compactions.
-		replaced := min(d.Bytes, ks.unreplaced)
+		replaced := min(delta.Bytes, ks.unreplaced)
 		ks.unreplaced -= replaced
 		s.removed.bytes.Add(-min(replaced, max(s.removed.bytes.Load(), 0)))
 	}
-	ks.expires.Add(d.Expires)
-	ks.timed.Add(d.Timed)
-	if ks.garbage.Add(d.Garbage); d.Garbage > 0 {
+	ks.expires.Add(delta.Expires)
+	ks.timed.Add(delta.Timed)
+	if ks.garbage.Add(delta.Garbage); delta.Garbage > 0 {
 		ks.scheduleSweep(0)
 		s.sweeper.trigger()
 	}
@@ -139,7 +141,8 @@ func (ks *keyspace) encodeCounters() []byte {
 	return b
 }
 
-func (ks *keyspace) decodeCounters(b []byte) bool {
+// decodeCounters sets the counters from the output of encodeCounters.
+func (ks *keyspace) decodeCounters(b []byte) (valid bool) {
 	var values [4]int64
 	for i := range values {
 		v, n := binary.Varint(b)
@@ -180,29 +183,29 @@ func decodePosition(b []byte) (Applied, error) {
 	if len(b) < 33 {
 		return Applied{}, fmt.Errorf("%w: the row with the store's log position has an invalid length of %d bytes", ErrDamage, len(b))
 	}
-	f := func(i int) uint64 { return binary.BigEndian.Uint64(b[1+8*i:]) }
-	return Applied{Epoch: f(0), Index: f(1), MinRevision: f(2), Versions: f(3), History: string(b[33:])}, nil
+	field := func(i int) uint64 { return binary.BigEndian.Uint64(b[1+8*i:]) }
+	return Applied{Epoch: field(0), Index: field(1), MinRevision: field(2), Versions: field(3), History: string(b[33:])}, nil
 }
 
 // takeFlushMetadataBatch returns a Pebble batch that records st as the last flushed log entry. The batch also stores the
 // counters that changed since the previous call. No entry may be half applied during the call, so that the log position
 // and the counters in Pebble agree after a crash.
 func (a *applyState) takeFlushMetadataBatch(st *Applied) []byte {
-	b := make([]byte, batchHeader)
+	batch := make([]byte, batchHeader)
 	count := uint32(1)
 	for _, ks := range a.dirty {
 		ks.dirty, ks.unreplaced = false, 0
 		count++
 		key := systemRow(sysCounters, ks.ns.id, ks.number)
 		if row := ks.encodeCounters(); row == nil || ks.ns.isPurged() {
-			b = appendDelete(b, key)
+			batch = appendDelete(batch, key)
 		} else {
-			b = appendRecord(b, byte(pebble.InternalKeyKindSet), key, row)
+			batch = appendRecord(batch, byte(pebble.InternalKeyKindSet), key, row)
 		}
 	}
 	clear(a.dirty)
 	a.dirty = a.dirty[:0]
-	b = appendRecord(b, byte(pebble.InternalKeyKindSet), systemRow(sysPosition), encodePosition(st))
-	binary.LittleEndian.PutUint32(b[8:], count)
-	return b
+	batch = appendRecord(batch, byte(pebble.InternalKeyKindSet), systemRow(sysPosition), encodePosition(st))
+	binary.LittleEndian.PutUint32(batch[8:], count)
+	return batch
 }

@@ -58,45 +58,46 @@ func (s *Store) observeBatchRows(payload []byte, index uint64, timeMS int64) err
 			s.removed.add(&removal{span: span{bytes.Clone(key), bytes.Clone(value)}, index: index})
 			continue
 		}
-		k, good := parseRowKey(key)
+		row, parsed := parseRowKey(key)
 		set := kind == pebble.InternalKeyKindSet
-		if good && k.ns != 0 {
-			ns = writes.observe(&k, set)
-			if isSub(k.kind) {
+		if parsed && row.ns != 0 {
+			ns = writes.observe(&row, set)
+			if isSub(row.kind) {
 				s.updateRangeCache(key, value, set)
 			}
 			if len(ns.loggedKeyspaces) > 0 {
-				s.indexing.logChangedKey(ns, &k, index)
+				s.indexing.logChangedKey(ns, &row, index)
 			}
 		}
 		switch {
-		case !good:
-		case k.ns == 0:
-			if k.kind == sysCopy && set {
-				s.resetBeforeCopyStateChange(k, value)
+		case !parsed:
+		case row.ns == 0:
+			if row.kind == sysCopy && set {
+				s.resetBeforeCopyStateChange(row, value)
 			}
-			s.observeSystemRow(k, value, set)
-			writes.observeSystemRow(&k, set)
-		case k.kind == kindKey || k.kind == kindMember:
-			hash, member := xxhash.Sum64(key), k.kind == kindMember
+			s.observeSystemRow(row, value, set)
+			writes.observeSystemRow(&row, set)
+		case row.kind == kindKey || row.kind == kindMember:
+			hash := xxhash.Sum64(key)
+			member := row.kind == kindMember
 			s.applier.ids[len(rows)] = ns.cacheID(hash, key)
-			rows = append(rows, cachedRow{ns: ns, key: key, value: value, hash: hash, userKey: len(k.rest), member: member, element: member && isElement(key), set: set})
+			rows = append(rows, cachedRow{ns: ns, key: key, value: value, hash: hash, userKey: len(row.rest), member: member, element: member && isElement(key), set: set})
 			// A Redis function has changed, so drop the namespace's cached index of its functions. The writer has
 			// locked the whole namespace, so no other transaction can cache the old index again.
-			if k.kind == kindKey && k.ks == functionsDB {
+			if row.kind == kindKey && row.ks == functionsDB {
 				ns.derived.Store(nil)
 			}
-		case isIndexKind(k.kind):
-			if indexed == nil || !bytes.Equal(indexed.prefix, k.prefix) {
-				indexed = s.Namespace(k.ns).keyspace(k.ks)
+		case isIndexKind(row.kind):
+			if indexed == nil || !bytes.Equal(indexed.prefix, row.prefix) {
+				indexed = s.Namespace(row.ns).keyspace(row.ks)
 			}
-			if k.kind == kindSchema && !set {
+			if row.kind == kindSchema && !set {
 				indexed.indexes.dropped.Add(1)
 			}
-			s.indexing.observeRow(indexed, k.kind, key, index)
+			s.indexing.observeRow(indexed, row.kind, key, index)
 			s.indexing.updateLiveRows(indexed, key, value, set)
 		default:
-			s.observeUncachedRow(&k, key, set)
+			s.observeUncachedRow(&row, key, set)
 		}
 	}
 }
@@ -110,7 +111,8 @@ func (s *Store) updateCaches(rows []cachedRow) {
 		s.prefetchValues(ids)
 	}
 	for i := range rows {
-		rows[i].added = !s.updateRowCache(ids[i], &rows[i]) && rows[i].set
+		existed := s.updateRowCache(ids[i], &rows[i])
+		rows[i].added = rows[i].set && !existed
 	}
 	for i := range rows {
 		if rows[i].added && !rows[i].element {
@@ -134,27 +136,27 @@ func (s *Store) updateCaches(rows []cachedRow) {
 }
 
 // updateRowCache writes a row to the row cache, and reports whether the cache knew that the row already existed.
-func (s *Store) updateRowCache(n rowcache.ID, r *cachedRow) (was bool) {
+func (s *Store) updateRowCache(id rowcache.ID, r *cachedRow) (existed bool) {
 	switch {
 	case r.ns.CopyState().Phase == placement.Incoming: // A move's rows would evict those that other tenants use.
-		s.rowCache.Drop(n)
+		s.rowCache.Drop(id)
 		return false
 	case r.element:
-		return s.rowCache.Update(n, r.key, r.value, memberMeta(r.value, r.set), rowcache.ElementRow)
+		return s.rowCache.Update(id, r.key, r.value, memberMeta(r.value, r.set), rowcache.ElementRow)
 	case r.member && len(r.value) > rowcache.WriteThroughMax && isPiece(r.key):
-		return s.rowCache.Update(n, r.key, r.value, memberMeta(r.value, r.set), rowcache.PieceRow)
+		return s.rowCache.Update(id, r.key, r.value, memberMeta(r.value, r.set), rowcache.PieceRow)
 	case r.member:
-		return s.rowCache.Update(n, r.key, r.value, memberMeta(r.value, r.set), rowcache.MemberRow)
+		return s.rowCache.Update(id, r.key, r.value, memberMeta(r.value, r.set), rowcache.MemberRow)
 	case !r.set:
-		return s.rowCache.Update(n, r.key, nil, rowcache.Meta{}, rowcache.KeyRow)
+		return s.rowCache.Update(id, r.key, nil, rowcache.Meta{}, rowcache.KeyRow)
 	}
 	var row Row
 	if row.decode(r.value) != nil { // The row is corrupt. Don't cache it, so that the next read reports the error.
-		s.rowCache.Drop(n)
+		s.rowCache.Drop(id)
 		return false
 	}
-	m, kind := metaOf(r.userKey, r.value, &row)
-	return s.rowCache.Update(n, r.key, r.value, m, kind)
+	meta, kind := metaOf(r.userKey, r.value, &row)
+	return s.rowCache.Update(id, r.key, r.value, meta, kind)
 }
 
 // observeUncachedRow updates the in-memory state for a tenant's row that the row cache doesn't hold, such as a sorted set's
@@ -181,31 +183,32 @@ func (s *Store) observeUncachedRow(k *rowKey, key []byte, set bool) {
 	}
 }
 
-func (s *Store) observeSystemRow(k rowKey, value []byte, set bool) {
-	ns, rest, ok := decodeNumber(k.rest)
+func (s *Store) observeSystemRow(row rowKey, value []byte, set bool) {
+	ns, rest, ok := decodeNumber(row.rest)
 	if !ok {
 		return
 	}
-	if k.kind == sysImport {
+	if row.kind == sysImport {
 		s.Namespace(ns).observeImport(rest, value, set)
 		return
 	}
-	n, _, ok := decodeNumber(rest)
+	number, _, ok := decodeNumber(rest)
 	switch {
-	case k.kind == sysCopy && set:
+	case row.kind == sysCopy && set:
 		s.Namespace(ns).observeCopyState(value)
-	case k.kind == sysPurged && set:
+	case row.kind == sysPurged && set:
 		s.observePurge(ns)
 		s.queueNamespaceReclaim(ns)
 	case !ok:
-	case k.kind == sysMapping && set:
-		if ks, _, ok := decodeNumber(value); ok && n < Databases {
+	case row.kind == sysMapping && set:
+		ks, _, decoded := decodeNumber(value)
+		if decoded && number < Databases {
 			space := s.Namespace(ns)
-			space.dbs[n].Store(space.keyspace(ks))
+			space.dbs[number].Store(space.keyspace(ks))
 			space.advanceDataVersion()
 		}
-	case k.kind == sysDropped:
-		s.Namespace(ns).observeDroppedKeyspace(n, value, set)
+	case row.kind == sysDropped:
+		s.Namespace(ns).observeDroppedKeyspace(number, value, set)
 	}
 	if changed := s.namespaces.find(ns); changed != nil {
 		changed.markChanged()

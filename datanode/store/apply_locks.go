@@ -16,9 +16,9 @@ import (
 // namespace. Readers on the replica therefore see all of a transaction or none of it, and block no more than they would
 // on the primary.
 type entryLocks struct {
-	entry replog.Entry
-	list  []*namespaceLocks
-	free  []*namespaceLocks
+	entry replog.Entry      // The entry that is being applied, or was applied last.
+	list  []*namespaceLocks // One element for each namespace that the entry changes, in the order of locking.
+	free  []*namespaceLocks // Elements of earlier entries, for reuse.
 	// invisible holds the version numbers of the values that no reader can see. Such a value is either large and still
 	// being written, or already deleted and being cleaned up in the background. Its rows arrive in many entries, and
 	// are applied without locking its key.
@@ -49,48 +49,53 @@ const (
 
 // collect works out which locks the rows in an entry's payload need. It doesn't take the locks.
 func (c *entryLocks) collect(s *Store, payload []byte) error {
-	r := batchrepr.Read(payload)
-	var in *namespaceLocks
+	batch := batchrepr.Read(payload)
+	var locks *namespaceLocks
 	space, db := uint64(0), 0 // The previous row's keyspace number, and the database that maps to it.
 	for {
-		kind, key, _, ok, err := r.Next()
+		kind, key, _, ok, err := batch.Next()
 		if err != nil {
 			return fmt.Errorf("read a batch: %w", err)
 		}
 		if !ok {
 			return nil
 		}
-		k, good := parseRowKey(key)
+		row, parsed := parseRowKey(key)
 		// Namespace 0 holds the store's own metadata. Except for import progress, a write there changes which key
 		// ranges a tenant's databases use, so it locks that tenant's whole namespace. A deletion there affects no
 		// reader.
-		if k.ns == 0 {
-			if id, _, ok := decodeNumber(k.rest); good && ok && kind == pebble.InternalKeyKindSet && k.kind != sysImport {
-				in, space = c.forNamespace(s.Namespace(id)), 0
-				in.opts.Exclusive = true
-				if k.kind == sysCopy { // The garbage markers of a dropped copy disappear without a deletion of their own.
+		if row.ns == 0 {
+			id, _, hasID := decodeNumber(row.rest)
+			changesNamespace := parsed && hasID && kind == pebble.InternalKeyKindSet && row.kind != sysImport
+			if changesNamespace {
+				locks = c.forNamespace(s.Namespace(id))
+				space = 0
+				locks.opts.Exclusive = true
+				if row.kind == sysCopy { // The garbage markers of a dropped copy disappear without a deletion of their own.
 					maps.DeleteFunc(c.invisible, func(v valueID, _ struct{}) bool { return v.namespace == id })
 				}
 			}
 			continue
 		}
-		if !good {
+		if !parsed {
 			continue // This is a range deletion of a whole keyspace, which no reader can reach any more.
 		}
-		if in == nil || in.ns.id != k.ns || space != k.ks {
-			in = c.forNamespace(s.Namespace(k.ns))
-			space, db = k.ks, in.ns.databaseOf(k.ks)
+		if locks == nil || locks.ns.id != row.ns || space != row.ks {
+			locks = c.forNamespace(s.Namespace(row.ns))
+			space = row.ks
+			db = locks.ns.databaseOf(row.ks)
 		}
-		if k.kind == kindGarbage && len(k.rest) == 8 {
-			c.setHiddenFromReaders(valueID{k.ns, binary.BigEndian.Uint64(k.rest)}, kind == pebble.InternalKeyKindSet)
+		if row.kind == kindGarbage && len(row.rest) == 8 {
+			c.setHiddenFromReaders(valueID{row.ns, binary.BigEndian.Uint64(row.rest)}, kind == pebble.InternalKeyKindSet)
 		}
 		// Transactions read Redis functions and the definitions of indexes without a key lock, so changing one locks the whole namespace.
-		if k.ks == functionsDB && k.kind == kindKey || k.kind == kindSchema {
-			in.opts.Exclusive = true
+		isFunction := row.ks == functionsDB && row.kind == kindKey
+		if isFunction || row.kind == kindSchema {
+			locks.opts.Exclusive = true
 		}
-		name, version := k.userKey()
-		if _, invisible := c.invisible[valueID{k.ns, version}]; !invisible && name != nil && db >= 0 {
-			in.add(HashKey(db, name))
+		name, version := row.userKey()
+		if _, invisible := c.invisible[valueID{row.ns, version}]; !invisible && name != nil && db >= 0 {
+			locks.add(HashKey(db, name))
 		}
 	}
 }
@@ -147,15 +152,15 @@ func (c *entryLocks) lock(clock *busyClock) {
 	timeout := lockWaitInitial
 	for held := 0; held < len(c.list); held++ {
 		next := c.list[held]
-		var late *time.Timer
+		var releaseTimer *time.Timer
 		var released chan struct{}
 		next.opts.Waits = func() {
 			clock.stop()
-			if held == 0 || late != nil {
+			if held == 0 || releaseTimer != nil {
 				return
 			}
 			released = make(chan struct{})
-			late = time.AfterFunc(timeout, func() {
+			releaseTimer = time.AfterFunc(timeout, func() {
 				defer close(released)
 				for _, in := range c.list[:held] {
 					in.ns.unlock(&in.opts)
@@ -163,10 +168,12 @@ func (c *entryLocks) lock(clock *busyClock) {
 			})
 		}
 		next.lock()
-		if late != nil && !late.Stop() {
+		if releaseTimer != nil && !releaseTimer.Stop() {
 			<-released
 			timeout *= 2
-			c.list[0], c.list[held] = next, c.list[0]
+			// Only the lock of next is still held. Move it to the front, and take the others again.
+			c.list[held] = c.list[0]
+			c.list[0] = next
 			held = 0
 		}
 		clock.start()
@@ -200,11 +207,14 @@ func (k *rowKey) userKey() (key []byte, version uint64) {
 	if k.kind == kindTag {
 		owner = owner[min(tagBytes, len(owner)):]
 	}
-	n, w := binary.Uvarint(owner)
-	if !isSub(k.kind) && k.kind != kindTag || w <= 0 || n > uint64(len(owner)-w) {
+	length, lengthBytes := binary.Uvarint(owner)
+	hasOwner := isSub(k.kind) || k.kind == kindTag
+	if !hasOwner || lengthBytes <= 0 || length > uint64(len(owner)-lengthBytes) {
 		return nil, 0
 	}
-	key, rest := owner[w:][:n], owner[w:][n:]
+	owner = owner[lengthBytes:]
+	key = owner[:length]
+	rest := owner[length:]
 	if len(rest) >= 8 {
 		version = binary.BigEndian.Uint64(rest)
 	}

@@ -21,7 +21,7 @@ type replicaState struct {
 // node's view of the cluster metadata has reached the entry's MinRevision. If the error is ErrDiskFull or ErrLost, the
 // log is unchanged.
 func (s *Store) AppendFromPrimary(rec []byte) error {
-	if r := s.Role(); r != Replica {
+	if s.Role() != Replica {
 		return fmt.Errorf("append a primary's entry: %w", errNotReplica)
 	}
 	if err := s.CheckFilesPresent(); err != nil {
@@ -74,14 +74,15 @@ func (s *Store) AppendFromPrimary(rec []byte) error {
 //     long reads of their key.
 //   - While the applier waits for room in the write buffer, it holds no lock that a reader needs.
 
-// ApplyTo applies a replica's log entries up to and including index, reading them from r. If it returns ErrDiskFull, it
+// ApplyTo applies a replica's log entries up to and including index, reading them from reader. If it returns ErrDiskFull, it
 // has applied no entry.
-func (s *Store) ApplyTo(ctx context.Context, r *replog.Reader, index uint64) error {
+func (s *Store) ApplyTo(ctx context.Context, reader *replog.Reader, index uint64) error {
 	s.replica.mu.Lock()
 	defer s.replica.mu.Unlock()
 	s.replica.clock.start()
 	defer s.replica.clock.stop()
-	if err := s.log.PersistCommitIndex(index); errors.Is(err, replog.ErrFull) {
+	err := s.log.PersistCommitIndex(index)
+	if errors.Is(err, replog.ErrFull) {
 		// While Open replays the log (s.life.ctx is nil), failing to record index is harmless. It was read from the
 		// log's own files, so the next Open will find it again.
 		if s.life.ctx != nil {
@@ -94,7 +95,7 @@ func (s *Store) ApplyTo(ctx context.Context, r *replog.Reader, index uint64) err
 		if err := s.awaitBufferRoom(ctx, &s.replica.clock); err != nil {
 			return err
 		}
-		if err := s.applyNext(r); err != nil {
+		if err := s.applyNext(reader); err != nil {
 			return err
 		}
 		s.replica.clock.lap()
@@ -102,51 +103,52 @@ func (s *Store) ApplyTo(ctx context.Context, r *replog.Reader, index uint64) err
 	return nil
 }
 
-// applyNext applies the next entry from r. If the entry needs a newer revision of the cluster metadata than the data so
+// applyNext applies the next entry from reader. If the entry needs a newer revision of the cluster metadata than the data so
 // far, applyNext first waits for the running transactions, because a transaction admitted under an older revision must
 // not see the entry.
-func (s *Store) applyNext(r *replog.Reader) error {
-	in := s.Enter()
-	if in == nil {
+func (s *Store) applyNext(reader *replog.Reader) error {
+	entered := s.Enter()
+	if entered == nil {
 		return ErrClosed
 	}
 	defer func() {
-		if in != nil {
-			in.Leave()
+		if entered != nil {
+			entered.Leave()
 		}
 	}()
 	if s.Role() != Replica {
 		return fmt.Errorf("apply a primary's entries: %w", errNotReplica)
 	}
-	body, err := r.Next()
+	body, err := reader.Next()
 	if err != nil {
 		return fmt.Errorf("read back entry: %w", err)
 	}
-	e := &s.replica.locks.entry
-	// Drop the references to the memory of r and of the write buffer, which may be freed before the next entry arrives.
-	defer func() { e.Note, e.Payload = nil, nil }()
-	previousMS := e.TimeMS
-	if err := e.Decode(body); err != nil {
+	entry := &s.replica.locks.entry
+	// Drop the references to the memory of reader and of the write buffer, which may be freed before the next entry arrives.
+	defer func() { entry.Note, entry.Payload = nil, nil }()
+	previousMS := entry.TimeMS
+	if err := entry.Decode(body); err != nil {
 		return err
 	}
-	if s.opts.PrimaryTime != nil && e.TimeMS > 0 && e.TimeMS/1000 != previousMS/1000 {
-		s.opts.PrimaryTime(s, time.UnixMilli(e.TimeMS))
+	inNewSecond := entry.TimeMS > 0 && entry.TimeMS/1000 != previousMS/1000
+	if s.opts.PrimaryTime != nil && inNewSecond {
+		s.opts.PrimaryTime(s, time.UnixMilli(entry.TimeMS))
 	}
-	st := s.applied.Load()
-	if e.Index != st.Index+1 {
-		return fmt.Errorf("apply entry %d after %d: %w", e.Index, st.Index, replog.ErrOrder)
+	previous := s.applied.Load()
+	if entry.Index != previous.Index+1 {
+		return fmt.Errorf("apply entry %d after %d: %w", entry.Index, previous.Index, replog.ErrOrder)
 	}
-	if e.Index > s.log.CommitIndexGivenLast(e.Index) {
-		s.waiter.inherited.Store(e.Index)
+	if entry.Index > s.log.CommitIndexGivenLast(entry.Index) { // The entry isn't known to be committed.
+		s.waiter.inherited.Store(entry.Index)
 		// If the store has readers, this is part of a promotion. A reader that waits for a commit must give up.
 		s.life.stopping.Add(1)
 		defer s.life.stopping.Add(-1)
 	}
 	switch {
 	case s.life.ctx == nil: // Open is replaying the log, so there are no readers to lock out.
-	case e.Kind != replog.KindData:
-		in.Leave()
-		in = nil
+	case entry.Kind != replog.KindData: // The entry begins an epoch or purges a namespace, so it locks the whole store.
+		entered.Leave()
+		entered = nil
 		s.replica.clock.stop()
 		s.life.gate.Lock()
 		s.replica.clock.start()
@@ -156,27 +158,27 @@ func (s *Store) applyNext(r *replog.Reader) error {
 			return ErrClosed
 		}
 	default:
-		if e.MinRevision > st.MinRevision {
-			in.Leave()
+		if entry.MinRevision > previous.MinRevision {
+			entered.Leave()
 			s.replica.clock.stop()
 			s.life.gate.awaitReaders()
 			s.replica.clock.start()
-			if in = s.Enter(); in == nil {
+			if entered = s.Enter(); entered == nil {
 				return ErrClosed
 			}
 		}
-		if err := s.replica.locks.collect(s, e.Payload); err != nil {
+		if err := s.replica.locks.collect(s, entry.Payload); err != nil {
 			s.replica.locks.reset()
-			return fmt.Errorf("apply entry %d: %w", e.Index, err)
+			return fmt.Errorf("apply entry %d: %w", entry.Index, err)
 		}
 		s.replica.locks.lock(&s.replica.clock)
 		defer s.replica.locks.unlock()
-		if err := s.notifyReplicaListeners(e.Payload); err != nil {
-			return fmt.Errorf("apply entry %d: %w", e.Index, err)
+		if err := s.notifyReplicaListeners(entry.Payload); err != nil {
+			return fmt.Errorf("apply entry %d: %w", entry.Index, err)
 		}
 	}
-	top := s.buffers.pinActive()
-	defer top.Release()
-	e.Payload = append(top.Alloc(len(e.Payload)), e.Payload...) // Copy the payload, because r reuses its buffer.
-	return s.apply(e, e.Payload, top)
+	buffer := s.buffers.pinActive()
+	defer buffer.Release()
+	entry.Payload = append(buffer.Alloc(len(entry.Payload)), entry.Payload...) // Copy the payload, because reader reuses its buffer.
+	return s.apply(entry, entry.Payload, buffer)
 }

@@ -40,7 +40,7 @@ import (
 type writeBuffers []*writeBuffer
 
 // writeBuffer is an in-memory table of recently applied rows, like a memtable. Its fields position and at are set when
-// the buffer is closed to new entries, before its flush.
+// the buffer is sealed, which closes it to new entries before its flush.
 type writeBuffer struct {
 	*writebuffer.Buffer
 	// A Pebble batch that stores the buffer's log position and the changed counters. flushBuffer adds this batch to the

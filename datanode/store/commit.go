@@ -60,15 +60,29 @@ const (
 //
 // The entry is encoded directly into the write buffer's memory, so the log append and the buffer share one copy.
 type committer struct {
-	mu          sync.Mutex
-	idle        sync.Cond    // Signaled when the last group has finished and busy becomes false.
-	role        atomic.Int32 // The Role. It is written under mu.
+	mu   sync.Mutex // Guards epoch, queue, spare, busy and closed. A leader doesn't hold it while it appends or applies.
+	idle sync.Cond  // Signaled when the last group has finished and busy becomes false.
+
+	// role is the store's Role. It is written under mu, and is atomic so that Store.Role needs no lock. A transaction
+	// checks it under mu when it joins the queue, and not again later. A role change therefore has to wait for the
+	// transactions that are already queued.
+	role        atomic.Int32
 	roleChanged broadcast.Signal
-	epoch       uint64
-	queue       []*Tx
-	spare       []*Tx
-	busy        bool
-	closed      bool
+	epoch       uint64 // The epoch of new entries. It is set when the store becomes a primary.
+
+	// queue holds the transactions that no leader has taken yet. A leader takes its group from the front, and is always
+	// the first transaction itself.
+	queue []*Tx
+	spare []*Tx // The empty slice of a finished group, which the next group reuses. It may be nil.
+
+	// busy is true while there is a leader. A transaction that finds it false sets it, and leads. It stays true while
+	// one leader wakes the next, so that no newcomer leads in between, and is cleared by the leader that finds the
+	// queue empty.
+	//
+	// The queue may hold transactions while busy is false. Those are yielding in commitInOrder, and one of them will
+	// lead.
+	busy   bool
+	closed bool
 
 	admission    *fairshare.Pool[uint64] // Lets only one large transaction commit at a time.
 	backpressure backpressure
@@ -83,10 +97,20 @@ type committer struct {
 
 // commitRequest is a transaction's state in the commit queue.
 type commitRequest struct {
-	wake   chan bool // Receives true to lead the next group, or false when another leader has committed.
-	err    error     // The result of the group's commit.
-	queued bool      // Guarded by committer.mu.
-	inSet  bool      // A CommitSet has taken care of the log append, and err is the result.
+	// wake receives true if the transaction must lead the next group, and false if another leader has committed it. A
+	// transaction gets at most one value for each commit, and the channel has room for it, so a leader never blocks on
+	// it.
+	wake chan bool
+	// err is the result of the commit. While the transaction is queued or in a group, only that group's leader writes
+	// it, before it sends on wake.
+	err error
+	// queued is true from joining the queue until a leader takes the transaction into its group. A transaction that has
+	// yielded needs it to tell whether its writes are still waiting: another leader may have committed them and gone
+	// idle in the meantime. It is guarded by committer.mu.
+	queued bool
+	// inSet means that PrepareForSet has encoded the transaction. Commit then appends nothing, and takes its result
+	// from err.
+	inSet bool
 	// deadline limits how long admission control may delay this commit. It is set only for a commit that writes part of
 	// a large value ahead of the rest of its transaction.
 	deadline      time.Time
@@ -211,7 +235,8 @@ func (s *Store) commitInOrder(txs []*Tx) {
 		c.backpressure.enqueued(tx)
 	}
 	first := txs[0]
-	if !c.busy && len(txs) == 1 && !first.opts.Gathered && !first.isLarge() {
+	mayWaitForOthers := len(txs) == 1 && !first.opts.Gathered && !first.isLarge()
+	if !c.busy && mayWaitForOthers {
 		// Yield once, so that other runnable connections can join this group instead of each paying for a log append.
 		// One of them may become the leader in the meantime.
 		c.mu.Unlock()
@@ -219,13 +244,14 @@ func (s *Store) commitInOrder(txs []*Tx) {
 		c.mu.Lock()
 	}
 	if c.busy || !first.queue.queued {
-		c.mu.Unlock()
+		c.mu.Unlock() // Another leader commits the transaction, or wakes it to lead.
 	} else {
 		c.busy = true
 		// Move the transaction to the front, because a leader must be in its own group. Transactions that are still
 		// yielding may be queued ahead of it.
 		i := slices.Index(c.queue, first)
-		c.queue[0], c.queue[i] = first, c.queue[0]
+		c.queue[i] = c.queue[0]
+		c.queue[0] = first
 		c.mu.Unlock()
 		s.leadCommitGroup(first)
 		txs = txs[1:]
@@ -252,7 +278,8 @@ func (s *Store) leadCommitGroup(self *Tx) {
 	if !s.buffers.hasRoom() {
 		self.opts.beforeWait()
 	}
-	err, began := ErrMaybe, time.Now()
+	err := ErrMaybe // The result if writeCommitGroup never returns.
+	began := time.Now()
 	// Deferred, so that the waiting transactions are woken even after a panic.
 	defer func() { c.finishGroup(self, group, err, time.Since(began)) }()
 	err = s.writeCommitGroup(group, epoch)
@@ -293,19 +320,22 @@ func (c *committer) finishGroup(self *Tx, group []*Tx, err error, took time.Dura
 // takeGroup removes from the queue the transactions that will share the next log entry. A transaction that needs a
 // special kind of entry, such as the deletion of a namespace, is returned alone. The caller holds c.mu.
 func (c *committer) takeGroup() []*Tx {
-	size, n := 0, 0
+	size := 0
+	taken := 0
 	for _, tx := range c.queue {
-		if n > 0 && (size+len(tx.entry.records) > groupBytes || tx.entry.needsOwnEntry() || c.queue[0].entry.needsOwnEntry()) {
+		fits := size+len(tx.entry.records) <= groupBytes
+		mayShare := !tx.entry.needsOwnEntry() && !c.queue[0].entry.needsOwnEntry()
+		if taken > 0 && (!fits || !mayShare) {
 			break
 		}
 		size += len(tx.entry.records)
 		tx.queue.queued = false
-		n++
+		taken++
 	}
-	group := append(c.spare[:0], c.queue[:n]...)
+	group := append(c.spare[:0], c.queue[:taken]...)
 	c.spare = nil
 	c.backpressure.dequeued(group)
-	c.queue = append(c.queue[:0], c.queue[n:]...)
+	c.queue = append(c.queue[:0], c.queue[taken:]...)
 	return group
 }
 
@@ -320,51 +350,56 @@ func (s *Store) writeCommitGroup(group []*Tx, epoch uint64) (err error) {
 		return ErrClosed
 	}
 	c := &s.committer
-	_ = s.awaitBufferRoom(s.life.ctx, &c.clock) // This fails only if the store is closing. A commit that has started still completes then.
-	e := &c.entry
-	st := s.applied.Load()
-	*e = replog.Entry{
-		Kind: group[0].entry.kind, Subject: group[0].entry.subject, Epoch: epoch, Index: st.Index + 1,
-		CommitIndex: s.log.CommitIndexGivenLast(st.Index), Versions: s.versions.Load(), Deltas: c.deltas[:0],
+	// The wait fails only if the store is closing. A commit that has started still completes then.
+	_ = s.awaitBufferRoom(s.life.ctx, &c.clock)
+	entry := &c.entry
+	previous := s.applied.Load()
+	*entry = replog.Entry{
+		Kind: group[0].entry.kind, Subject: group[0].entry.subject, Epoch: epoch, Index: previous.Index + 1,
+		CommitIndex: s.log.CommitIndexGivenLast(previous.Index), Versions: s.versions.Load(), Deltas: c.deltas[:0],
 	}
-	count, size, durable, guaranteed := uint32(0), entryMax, false, false
+	size := entryMax
+	var count uint32
+	var durable, guaranteed bool
 	for _, tx := range group {
 		durable = durable || tx.durability == Durable
 		guaranteed = guaranteed || tx.durability >= Replicated
 		count += tx.entry.count
 		size += len(tx.entry.records)
-		e.MinRevision = max(e.MinRevision, tx.opts.Revision)
-		e.TimeMS = max(e.TimeMS, tx.clock) // A restore to an earlier time must have none of the later writes.
-		e.Deltas = mergeDeltas(e.Deltas, tx.entry.deltas)
+		entry.MinRevision = max(entry.MinRevision, tx.opts.Revision)
+		entry.TimeMS = max(entry.TimeMS, tx.clock) // A restore to an earlier time must have none of the later writes.
+		entry.Deltas = mergeDeltas(entry.Deltas, tx.entry.deltas)
 	}
-	c.deltas = e.Deltas
-	top := s.buffers.pinActive()
-	defer top.Release()
-	buf := replog.AppendHeader(top.Alloc(size+deltaMax*len(e.Deltas)), e)
-	at := len(buf)
-	buf = append(buf, make([]byte, batchHeader)...)
-	binary.LittleEndian.PutUint32(buf[at+8:], count)
+	c.deltas = entry.Deltas
+	buffer := s.buffers.pinActive()
+	defer buffer.Release()
+	rec := replog.AppendHeader(buffer.Alloc(size+deltaMax*len(entry.Deltas)), entry)
+	payloadAt := len(rec)
+	rec = append(rec, make([]byte, batchHeader)...)
+	binary.LittleEndian.PutUint32(rec[payloadAt+8:], count)
 	for _, tx := range group {
-		buf = append(buf, tx.entry.records...)
+		rec = append(rec, tx.entry.records...)
 	}
-	e.Payload = buf[at:]
-	if k := s.waiter.current.Load(); durable && k != nil {
-		(*k).Appending(e.Index)
+	entry.Payload = rec[payloadAt:]
+	waiter := s.waiter.current.Load()
+	if durable && waiter != nil {
+		// This comes before the append, or the replicas' acknowledgements could commit the entry without an fsync.
+		(*waiter).Appending(entry.Index)
 	}
-	if err := s.appendAsPrimary(buf, guaranteed); err != nil {
+	if err := s.appendAsPrimary(rec, guaranteed); err != nil {
 		return s.handleAppendError(err)
 	}
-	applied := timeApply(group, len(buf))
-	if err := s.apply(e, buf, top); err != nil {
+	stopTiming := timeApply(group, len(rec))
+	if err := s.apply(entry, rec, buffer); err != nil {
 		return s.fatal(err)
 	}
-	applied()
-	e.Payload = nil // Drop the reference to the write buffer's memory, which may be freed before the next entry.
+	stopTiming()
+	entry.Payload = nil // Drop the reference to the write buffer's memory, which may be freed before the next entry.
 	for _, tx := range group {
-		tx.index = e.Index
+		tx.index = entry.Index
 		s.pace.settle(tx, len(tx.entry.records))
 	}
-	if c.unsyncedBytes += len(buf); c.unsyncedBytes >= syncBytes {
+	if c.unsyncedBytes += len(rec); c.unsyncedBytes >= syncBytes {
 		c.unsyncedBytes = 0
 		s.syncSoon()
 	}
@@ -392,16 +427,18 @@ func (s *Store) fatal(err error) error {
 	return fmt.Errorf("%w: %w", ErrMaybe, err)
 }
 
+// mergeDeltas adds changes of counters to sum, which has one element for each keyspace.
 func mergeDeltas(sum, add []replog.Delta) []replog.Delta {
 next:
 	for _, d := range add {
 		for i := range sum {
-			if s := &sum[i]; s.Keyspace == d.Keyspace && s.Namespace == d.Namespace {
-				s.Keys += d.Keys
-				s.Bytes += d.Bytes
-				s.Expires += d.Expires
-				s.Garbage += d.Garbage
-				s.Timed += d.Timed
+			total := &sum[i]
+			if total.Keyspace == d.Keyspace && total.Namespace == d.Namespace {
+				total.Keys += d.Keys
+				total.Bytes += d.Bytes
+				total.Expires += d.Expires
+				total.Garbage += d.Garbage
+				total.Timed += d.Timed
 				continue next
 			}
 		}

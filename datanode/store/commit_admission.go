@@ -107,6 +107,9 @@ func (s *Store) isBacklogged(bytes int) bool {
 
 // fitsInBuffer reports whether the given number of bytes can be applied without making writers wait for a flush.
 func (s *Store) fitsInBuffer(bytes int) bool {
-	l := s.buffers.load()
-	return len(l) <= sealedMax || len(l) == 1+sealedMax && l[0].Size()+bytes < s.opts.WriteBufferBytes
+	buffers := s.buffers.load()
+	if len(buffers) <= sealedMax { // The active buffer can still be sealed when it fills up.
+		return true
+	}
+	return len(buffers) == 1+sealedMax && buffers[0].Size()+bytes < s.opts.WriteBufferBytes
 }

@@ -54,7 +54,8 @@ func (p *writePace) init(bufferBytes int) {
 	p.bufferBytes = float64(bufferBytes)
 }
 
-// observeBuffer is told the size of the active write buffer while an older one waits for its flush.
+// observeBuffer limits the writers once the active write buffer, which holds bytes, is nearly full. It is called only
+// while an older buffer waits for its flush.
 func (p *writePace) observeBuffer(bytes, bytesMax int) {
 	if bytes > bytesMax*3/4 {
 		room := float64(bytesMax - bytes)
@@ -120,7 +121,8 @@ func (p *writePace) wait(n *Namespace, bytes int, frees bool) {
 	waited := time.Since(began)
 	p.waited.Add(int64(waited))
 	last := p.loggedAt.Load()
-	if waited >= paceLogWait && began.Unix()-last >= paceLogSeconds && p.loggedAt.CompareAndSwap(last, began.Unix()) {
+	worthLogging := waited >= paceLogWait && began.Unix()-last >= paceLogSeconds
+	if worthLogging && p.loggedAt.CompareAndSwap(last, began.Unix()) {
 		n.store.opts.Logger.Info("slowing down the heaviest writers", "reason", cause.String(), "namespace_id", n.id, "bytes_per_second", int64(limit))
 	}
 }

@@ -29,11 +29,21 @@ type CommitWaiter interface {
 
 // commitWaiters holds the CommitWaiter of the replication group.
 type commitWaiters struct {
-	current atomic.Pointer[CommitWaiter] // Nil if replies don't wait for a group.
+	// current decides when replies may be sent. It is nil if replies don't wait for a group. Package replication
+	// replaces it when the node begins or ceases to lead, and transactions load it without a lock.
+	current atomic.Pointer[CommitWaiter]
 	next    atomic.Pointer[CommitWaiter] // Replaces current when the store becomes a primary.
-	// inherited is the index of an earlier primary's last entry that was applied before it was committed, or 0.
+
+	// inherited is the last entry from before this node's term as the primary that was applied although it wasn't known
+	// to be committed, or 0. Such entries exist because a node that is about to lead applies its whole log.
+	//
+	// The lock stripes don't record which keys those entries changed. Every read at the level Replicated or above
+	// therefore depends on this index, whatever its keys are (see readDependency). applyNext raises it before it
+	// applies such an entry, and installNextCommitWaiter sets it when the term begins. It isn't cleared when the group
+	// commits the entry, because depending on a committed entry causes no wait.
 	inherited atomic.Uint64
-	appended  atomic.Pointer[AppendListener]
+
+	appended atomic.Pointer[AppendListener]
 }
 
 // AppendListener is told of each entry that a primary has appended to its log, in order. guaranteed says that the entry has a write
@@ -66,8 +76,8 @@ func (s *Store) SetNextCommitWaiter(k CommitWaiter) { s.waiter.next.Store(&k) }
 // before the promotion. The store doesn't know which keys the earlier entries changed, so every read at the level
 // Replicated or above waits until the group has committed all of them. No transaction may be running.
 func (s *Store) installNextCommitWaiter(inherited uint64) {
-	if k := s.waiter.next.Swap(nil); k != nil {
-		s.waiter.current.Store(k)
+	if waiter := s.waiter.next.Swap(nil); waiter != nil {
+		s.waiter.current.Store(waiter)
 	}
 	if s.log.Committed() >= inherited {
 		inherited = 0
@@ -76,20 +86,21 @@ func (s *Store) installNextCommitWaiter(inherited uint64) {
 }
 
 // IsDurable reports whether the log entry at index has reached durability level d and the node may reply, so that
-// Settled wouldn't block.
+// WaitDurable wouldn't block.
 func (s *Store) IsDurable(index uint64, d Durability) bool {
 	level := d &^ Seen
-	if index != 0 && (level == Local || level == Durable) && s.log.State().SyncedIndex < index {
+	needsFsync := level == Local || level == Durable
+	if index != 0 && needsFsync && s.log.State().SyncedIndex < index {
 		return false
 	}
-	k := s.waiter.current.Load()
-	if k == nil {
+	waiter := s.waiter.current.Load()
+	if waiter == nil {
 		return true
 	}
 	if level < Replicated {
-		index = 0
+		index = 0 // The reply needs only the lease.
 	}
-	return (*k).Kept(index, d)
+	return (*waiter).Kept(index, d)
 }
 
 // HasWriteQuorum reports whether enough replicas for a write at durability level d are reachable, or are expected to be soon. It
@@ -110,11 +121,11 @@ func (w *commitWaiters) quorumReachable(d Durability) (now, soon bool) {
 	if d < Replicated {
 		return true, true
 	}
-	k := w.current.Load()
-	if k == nil {
+	waiter := w.current.Load()
+	if waiter == nil {
 		return false, false
 	}
-	return (*k).Takes()
+	return (*waiter).Takes()
 }
 
 // SetDurability sets the durability level of the namespace's writes to d. revision is the revision of the cluster metadata
@@ -134,7 +145,7 @@ func (n *Namespace) SetDurability(d Durability, revision uint64) {
 		return
 	}
 	n.durabilityRevision = revision
-	if had := Durability(n.durability.Swap(uint32(d))); had < Replicated && d >= Replicated {
+	if previous := Durability(n.durability.Swap(uint32(d))); previous < Replicated && d >= Replicated {
 		storeMax(&n.durabilityRaisedAt, n.store.applied.Load().Index)
 	}
 	n.durabilityPublished.Store(uint32(d))
@@ -185,6 +196,7 @@ func (tx *Tx) dependsOnNextPrimary() bool {
 	return waiter != nil && !(*waiter).Kept(tx.dependsOn, tx.durability|Seen)
 }
 
+// storeMax atomically raises v to the given value, unless v is already as high.
 func storeMax(v *atomic.Uint64, to uint64) {
 	for {
 		had := v.Load()

@@ -29,7 +29,7 @@ func (s *Store) syncLoop(ctx context.Context) {
 
 // syncLog fsyncs the log and, on a replica, the recorded commit index. It returns false after a failure, which is
 // fatal.
-func (s *Store) syncLog() bool {
+func (s *Store) syncLog() (ok bool) {
 	err := s.log.Sync()
 	if err == nil {
 		err = s.log.SyncStoredCommitIndex()
@@ -74,12 +74,12 @@ func (s *Store) WaitDurable(index uint64, d Durability) error {
 			return s.fatal(err)
 		}
 	}
-	k := s.waiter.current.Load()
-	if k == nil {
+	waiter := s.waiter.current.Load()
+	if waiter == nil {
 		return nil
 	}
 	if level < Replicated {
-		index = 0
+		index = 0 // The reply needs only the lease.
 	}
-	return (*k).Keep(index, d)
+	return (*waiter).Keep(index, d)
 }

@@ -35,7 +35,7 @@ type Namespace struct {
 	lastWrite          atomic.Uint64             // The last replicated write in the namespace. Reads like SCAN wait for its replication.
 	durabilityRaisedAt atomic.Uint64             // The last applied entry at the time the durability level rose to Replicated or above.
 	durability         atomic.Uint32             // The Durability of the namespace's writes.
-	// durabilityPublished is a copy of durability that is set only after durabilityRaisedAt is up to date. Promise
+	// durabilityPublished is a copy of durability that is set only after durabilityRaisedAt is up to date. SetDurability
 	// reads it without a lock, to return early if the level is unchanged.
 	durabilityPublished atomic.Uint32
 	durabilityRevision  uint64 // The metadata revision that durability comes from. Guarded by mu.

@@ -251,7 +251,9 @@ func (t *preloadedRows) put(key []byte, row preloadedRow) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.newer == nil || t.newerBytes >= tableBytesMax/2 {
-		t.newer, t.older, t.newerBytes = make(map[string]preloadedRow, len(t.newer)), t.newer, 0
+		t.older = t.newer
+		t.newer = make(map[string]preloadedRow, len(t.older))
+		t.newerBytes = 0
 	}
 	t.newer[string(key)] = row
 	t.newerBytes += len(key) + len(row.value) + tableRowOverhead

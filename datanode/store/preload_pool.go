@@ -108,7 +108,8 @@ func (p *loaderPool) takeChunk() (r *preloadRequest, chunk [][]byte) {
 	r = queue[0]
 	n := min(r.chunkRows, len(r.rows))
 	if chunk, r.rows = r.rows[:n], r.rows[n:]; len(r.rows) == 0 {
-		queue[0], queue = nil, queue[1:]
+		queue[0] = nil
+		queue = queue[1:]
 	}
 	p.queues[id] = queue
 	switch p.servedRows += n; {

@@ -35,21 +35,21 @@ func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error 
 	if s.life.closed || s.health.failed.Load() {
 		return ErrClosed
 	}
-	st := s.applied.Load()
-	if last := s.log.State().Last; last != st.Index {
-		return fmt.Errorf("begin epoch: the log ends at entry %d, but the last applied entry is %d", last, st.Index)
+	applied := s.applied.Load()
+	if last := s.log.State().Last; last != applied.Index {
+		return fmt.Errorf("begin epoch: the log ends at entry %d, but the last applied entry is %d", last, applied.Index)
 	}
-	if epoch <= st.Epoch {
-		return fmt.Errorf("begin epoch: the new epoch %d must be greater than the current epoch %d", epoch, st.Epoch)
+	if epoch <= applied.Epoch {
+		return fmt.Errorf("begin epoch: the new epoch %d must be greater than the current epoch %d", epoch, applied.Epoch)
 	}
 	if err := s.log.LeadAlone(); err != nil {
 		return s.handleAppendError(err)
 	}
-	e := &replog.Entry{
-		Kind: replog.KindEpoch, Epoch: epoch, Index: st.Index + 1, CommitIndex: s.log.CommitIndexGivenLast(st.Index),
+	entry := &replog.Entry{
+		Kind: replog.KindEpoch, Epoch: epoch, Index: applied.Index + 1, CommitIndex: s.log.CommitIndexGivenLast(applied.Index),
 		MinRevision: revision, TimeMS: s.opts.Now().UnixMilli(), Versions: s.versions.Load(), Note: []byte(history),
 	}
-	rec := replog.AppendHeader(nil, e)
+	rec := replog.AppendHeader(nil, entry)
 	if err := new(replog.Entry).Decode(rec[replog.RecordHeader:]); err != nil {
 		return fmt.Errorf("begin epoch: %w", err)
 	}
@@ -59,10 +59,10 @@ func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error 
 	if err := s.log.Sync(); err != nil {
 		return s.fatal(err)
 	}
-	if err := s.apply(e, nil, nil); err != nil {
+	if err := s.apply(entry, nil, nil); err != nil {
 		return s.fatal(err)
 	}
-	s.installNextCommitWaiter(st.Index)
+	s.installNextCommitWaiter(applied.Index)
 	c.epoch = epoch
 	c.setRole(Primary)
 	return nil
@@ -80,9 +80,9 @@ func (s *Store) ResumeAsPrimary() {
 	c := &s.committer
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	st := s.applied.Load()
-	s.installNextCommitWaiter(st.Index)
-	c.epoch = st.Epoch
+	applied := s.applied.Load()
+	s.installNextCommitWaiter(applied.Index)
+	c.epoch = applied.Epoch
 	c.setRole(Primary)
 }
 

@@ -171,7 +171,9 @@ func (v *snapshot) pickLayer() {
 		case r == nil:
 			r, v.layer = at, i
 		case precedes(at.Key, r.Key, v.reverse):
-			r, v.layer, v.until = at, i, r.Key
+			v.until = r.Key
+			r = at
+			v.layer = i
 		case v.until == nil || precedes(at.Key, v.until, v.reverse):
 			v.until = at.Key
 		}

@@ -37,12 +37,22 @@ type Store struct {
 	copies     sync.Map // Ids of the namespaces that have a sysCopy row.
 
 	// The write path, in the order in which a write passes through it.
-	versions      atomic.Uint64 // The highest version number that was given to a value stored in several rows.
-	spilling      sync.Map      // Version numbers of large values that are still being written. Garbage collection skips them.
-	pace          writePace
-	committer     committer
-	replica       replicaState
-	applier       applyState
+
+	// versions is the highest version that any value with sub rows has got. A primary's transactions draw new versions
+	// from it. Every log entry carries its value, and apply raises it to the entry's, so neither a restarted nor a
+	// newly promoted primary reuses a version that is in its data.
+	versions  atomic.Uint64
+	spilling  sync.Map // Version numbers of large values that are still being written. Garbage collection skips them.
+	pace      writePace
+	committer committer
+	replica   replicaState
+	applier   applyState
+	// applied is the position of the last entry whose rows readers can see. Once the store is open, only apply replaces
+	// it, under applier.mu, after the entry's rows are in the write buffer and the caches. It is read without a lock,
+	// so the Applied that it points to is never modified.
+	//
+	// Applied doesn't mean committed. A primary applies an entry right after appending it, and delays the replies
+	// instead (see CommitWaiter). A replica applies an entry only once the group has committed it.
 	applied       atomic.Pointer[Applied]
 	appliedSignal broadcast.Signal // Wakes WaitApplied.
 	waiter        commitWaiters
@@ -88,11 +98,11 @@ func Create(opts Options, start replog.Start) (*Store, error) {
 			return nil, fmt.Errorf("create store: %w", err)
 		}
 	}
-	l, err := replog.Create(settingsOf(opts).logOptions(), start)
+	log, err := replog.Create(settingsOf(opts).logOptions(), start)
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(l.Close(), diskfile.SyncDir(opts.FS, opts.Dir), diskfile.SyncDir(opts.FS, opts.FS.PathDir(opts.Dir))); err != nil {
+	if err := errors.Join(log.Close(), diskfile.SyncDir(opts.FS, opts.Dir), diskfile.SyncDir(opts.FS, opts.FS.PathDir(opts.Dir))); err != nil {
 		return nil, fmt.Errorf("create store: %w", err)
 	}
 	return open(opts, openOptions{create: true})
@@ -221,9 +231,9 @@ func (s *Store) openFiles(what openOptions) (err error) {
 		return err
 	}
 	if what.checkpoint {
-		st := s.applied.Load()
-		start := replog.Start{History: st.History, Epoch: st.Epoch, Index: st.Index}
-		if st.Index == what.to {
+		flushed := s.applied.Load()
+		start := replog.Start{History: flushed.History, Epoch: flushed.Epoch, Index: flushed.Index}
+		if flushed.Index == what.to {
 			start.Sum = what.sum
 		}
 		s.log, err = replog.OpenOrCreate(s.opts.logOptions(), start)
@@ -253,41 +263,42 @@ func (s *Store) loadSystemRows() error {
 		return err
 	}
 	for ok := it.First(); ok && err == nil; ok = it.Next() {
-		var v []byte
-		if v, err = it.ValueAndErr(); err == nil {
-			err = s.loadSystemRow(it.Key(), v)
+		var value []byte
+		value, err = it.ValueAndErr()
+		if err == nil {
+			err = s.loadSystemRow(it.Key(), value)
 		}
 	}
 	return errors.Join(err, it.Error(), it.Close())
 }
 
 func (s *Store) loadSystemRow(key, value []byte) error {
-	k, ok := parseRowKey(key)
+	row, ok := parseRowKey(key)
 	if !ok {
 		return fmt.Errorf("%w: system row %x can't be decoded", ErrDamage, key)
 	}
-	switch k.kind {
+	switch row.kind {
 	case sysPosition:
-		a, err := decodePosition(value)
+		flushed, err := decodePosition(value)
 		if err != nil {
 			return err
 		}
-		s.applied.Store(&a)
-		s.applier.openedAt = a.Index
-		s.flusher.position.Store(&a)
-		s.flusher.sealedIndex = a.Index
-		s.versions.Store(a.Versions)
+		s.applied.Store(&flushed)
+		s.applier.openedAt = flushed.Index
+		s.flusher.position.Store(&flushed)
+		s.flusher.sealedIndex = flushed.Index
+		s.versions.Store(flushed.Versions)
 	case sysCounters:
-		ns, rest, _ := decodeNumber(k.rest)
+		ns, rest, _ := decodeNumber(row.rest)
 		ks, _, ok := decodeNumber(rest)
 		if !ok || !s.Namespace(ns).keyspace(ks).decodeCounters(value) {
 			return fmt.Errorf("%w: counters row %x can't be decoded", ErrDamage, key)
 		}
-		n := s.Namespace(ns)
-		n.markChanged()
-		s.sweeper.unsurveyed = append(s.sweeper.unsurveyed, n.keyspace(ks))
+		namespace := s.Namespace(ns)
+		namespace.markChanged()
+		s.sweeper.unsurveyed = append(s.sweeper.unsurveyed, namespace.keyspace(ks))
 	default:
-		s.observeSystemRow(k, value, true)
+		s.observeSystemRow(row, value, true)
 	}
 	return nil
 }
@@ -297,30 +308,30 @@ func (s *Store) loadSystemRow(key, value []byte) error {
 // entries. Applying them again is harmless, because entries contain rows and not commands.
 func (s *Store) replay(whole bool) error {
 	from := s.applied.Load().Index
-	st := s.log.State()
-	if st.Last < from {
-		return fmt.Errorf("%w: the store has applied entry %d, but its log ends at entry %d", ErrDamage, from, st.Last)
+	logState := s.log.State()
+	if logState.Last < from {
+		return fmt.Errorf("%w: the store has applied entry %d, but its log ends at entry %d", ErrDamage, from, logState.Last)
 	}
 	s.log.Commit(from) // Flushed entries are committed, but a power failure may have lost the record of that.
-	to := min(st.Committed, st.Last)
+	to := min(logState.Committed, logState.Last)
 	if whole {
-		to = st.Last
+		to = logState.Last
 	}
 	s.log.ResetCommitIndex()
 	if to <= from {
 		return nil
 	}
-	r, err := s.log.NewReader(from + 1)
+	reader, err := s.log.NewReader(from + 1)
 	if err != nil {
 		return fmt.Errorf("replay: %w", err)
 	}
 	began := s.opts.Now()
 	ctx, done := s.lsm.replay.newReplayContext()
 	defer done()
-	if err := s.ApplyTo(ctx, r, to); err != nil {
+	if err := s.ApplyTo(ctx, reader, to); err != nil {
 		return fmt.Errorf("replay: %w", cmp.Or(context.Cause(ctx), err))
 	}
-	s.opts.Logger.Info("replayed the log", "from", from+1, "to", to, "last_index", st.Last, "took", s.opts.Now().Sub(began))
+	s.opts.Logger.Info("replayed the log", "from", from+1, "to", to, "last_index", logState.Last, "took", s.opts.Now().Sub(began))
 	return nil
 }
 

@@ -299,7 +299,10 @@ func (s *Store) notifySwept(tx *Tx, ks *keyspace, swept *Swept) {
 	}
 	if took := time.Since(began); took > sweepNotifyBudget {
 		ks.sweepBatch = max(1, int(int64(len(swept.Keys))*int64(sweepNotifyBudget)/int64(took)))
-	} else if ks.sweepBatch *= 2; ks.sweepBatch >= sweepKeys {
+		return
+	}
+	ks.sweepBatch *= 2
+	if ks.sweepBatch >= sweepKeys {
 		ks.sweepBatch = 0
 	}
 }

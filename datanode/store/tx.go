@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/binary"
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/internal/limit/budget"
@@ -9,9 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/storage/trim"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store/internal/cache/rowcache"
-	"github.com/atolldb/atoll/datanode/store/internal/txn/arena"
 	"github.com/atolldb/atoll/internal/cluster/placement"
-	"github.com/cespare/xxhash/v2"
 )
 
 // Durability says how safely a write must be stored before Commit returns.
@@ -102,17 +99,29 @@ func (r *TxOptions) acquireSlot(slots chan<- struct{}) {
 //
 // Reads and writes don't return errors. If a row can't be read, they panic with a Damage.
 type Tx struct {
-	store      *Store
-	ns         *Namespace
-	opts       TxOptions
-	snapshot   *txSnapshot // Set only in a snapshot transaction.
-	clock      int64       // When the transaction began, in Unix milliseconds.
-	now        int64       // The time that decides what has expired. It equals clock unless expiry is suspended.
-	index      uint64      // The log entry that Commit wrote, or 0.
-	dependsOn  uint64      // The log index of the last replicated write that the transaction may have read.
-	durability Durability  // The durability level that the namespace guarantees for writes.
-	isImport   bool        // The transaction may write even while an import from another server forbids writes.
-	locked     bool        // The transaction holds its key locks, or the lock of the whole namespace.
+	store    *Store
+	ns       *Namespace
+	opts     TxOptions
+	snapshot *txSnapshot // Set only in a snapshot transaction.
+	clock    int64       // When the transaction began, in Unix milliseconds.
+	now      int64       // The time that decides what has expired. It equals clock unless expiry is suspended.
+
+	// index is the log entry that has the transaction's writes, or 0 if it has written none. The leader of its commit
+	// group sets it, before it wakes the transaction. Other transactions of the group have the same index.
+	index uint64
+	// dependsOn is the last entry with a write at Replicated or above that the transaction may have read, or 0. Such a
+	// write is visible before the replicas have it, and a failover could still lose it, so the reply must wait for that
+	// entry.
+	//
+	// Commit computes it while the locks are still held, and only for a transaction that has written nothing. A
+	// transaction with writes waits for its own entry, which comes after every entry that it has read.
+	dependsOn uint64
+	// durability is the level that the namespace guaranteed when the transaction began. It decides what the store
+	// tracks for the transaction. How long Commit waits is decided by its argument, which may differ.
+	durability Durability
+
+	isImport bool // The transaction may write even while an import from another server forbids writes.
+	locked   bool // The transaction holds its key locks, or the lock of the whole namespace.
 	// purged is set if the namespace was deleted. Reads then bypass the caches, which may still hold its rows. The flag
 	// can't change during the transaction, because a purge locks the whole namespace.
 	purged bool
@@ -126,7 +135,8 @@ type Tx struct {
 	growth  txGrowth
 	flushID uint64 // The id of the FLUSHDB or FLUSHALL that is being executed, or 0.
 
-	// replaced is the memory of a key row that the current command has replaced, and spare that of an earlier command's (tx_edit.go).
+	// replaced is the memory of a key row that the current command has overwritten, and may still refer to. spare is
+	// such memory from an earlier command, which can be reused. See tx_edit.go.
 	replaced, spare []byte
 
 	key           []byte        // Scratch space.
@@ -165,37 +175,38 @@ func (db DB) Index() int { return db.i }
 // Begin starts a transaction on the namespace and takes its locks. The caller must call Store.Enter before Begin, and
 // Leave after End, so that role changes, replication and Close can wait for the transaction.
 //
-// Begin returns false, and starts nothing, if it gives up waiting for a lock (see r.Patient and r.NoWait). It also does so
-// if this node must not serve the namespace under r.Admission. Tx.PlacementError tells the two cases apart.
-func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
+// Begin returns false, and starts nothing, if it gives up waiting for a lock (see opts.Patient and opts.NoWait). It also does so
+// if this node must not serve the namespace under opts.Admission. Tx.PlacementError tells the two cases apart.
+func (n *Namespace) Begin(tx *Tx, opts TxOptions) (begun bool) {
 	if tx.timer != nil {
 		tx.timer.Pause()
 		defer tx.timer.Resume()
 	}
-	if n.indexesBehind.Load() != nil && r.Write && r.Admission != nil {
-		if r.NoWait {
-			tx.opts = r
+	if n.indexesBehind.Load() != nil && opts.Write && opts.Admission != nil {
+		if opts.NoWait {
+			tx.opts = opts
 			return false
 		}
-		r.beforeWait()
+		opts.beforeWait()
 		n.catchUpIndexes()
 	}
-	paced := n.store.pace.mustWait(n, &r)
-	if b := &n.store.committer.backpressure; paced || r.Write && b.mustWait() {
-		if r.NoWait {
-			tx.opts = r
+	paced := n.store.pace.mustWait(n, &opts)
+	backpressure := &n.store.committer.backpressure
+	if paced || opts.Write && backpressure.mustWait() {
+		if opts.NoWait {
+			tx.opts = opts
 			return false
 		}
 		*tx = Tx{timer: tx.timer} // Free the buffers of the previous transaction, since thousands of writers may be waiting.
-		r.beforeWait()
+		opts.beforeWait()
 		if paced {
-			n.store.pace.wait(n, r.Bytes, r.Frees)
-			tx.queue.prepaidBytes = r.Bytes
+			n.store.pace.wait(n, opts.Bytes, opts.Frees)
+			tx.queue.prepaidBytes = opts.Bytes
 		}
-		tx.queue.reservation = b.reserve(n, r.Bytes)
+		tx.queue.reservation = backpressure.reserve(n, opts.Bytes)
 	}
-	tx.store, tx.ns, tx.opts = n.store, n, r
-	if r.Bytes >= HeavyBytes {
+	tx.store, tx.ns, tx.opts = n.store, n, opts
+	if opts.Bytes >= HeavyBytes {
 		tx.opts.acquireSlot(n.heavySlots.Slots(heavyTxMax)) // Wait for the slot before taking any lock.
 		tx.mem.heavy = true
 	}
@@ -203,15 +214,15 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 		tx.releaseReservations()
 		return false
 	}
-	if r.Admission != nil {
-		if tx.opts.refused = placement.Check(*r.Admission, n.CopyState()); tx.opts.refused != nil {
+	if opts.Admission != nil {
+		if tx.opts.refused = placement.Check(*opts.Admission, n.CopyState()); tx.opts.refused != nil {
 			n.unlock(&tx.opts)
 			tx.releaseReservations()
 			return false
 		}
 	}
 	tx.locked, tx.mem.peeking, tx.mem.committing = true, false, false
-	tx.mem.meter.Reset(r.Memory)
+	tx.mem.meter.Reset(opts.Memory)
 	tx.durability = Durability(n.durability.Load())
 	tx.purged = n.purged.Load()
 	tx.clock, tx.isImport = n.store.opts.Now().UnixMilli(), false
@@ -353,188 +364,4 @@ func (tx *Tx) DB(i int) DB {
 		}
 	}
 	return DB{tx.ns.database(i), i}
-}
-
-func (c *Counters) add(m rowcache.Meta, sign int64) {
-	if !m.Exists {
-		return
-	}
-	c.Keys += sign
-	c.Bytes += sign * m.Bytes
-	if m.ExpireMS != 0 {
-		c.Expires += sign
-	}
-	if m.NextMS != 0 {
-		c.Timed += sign
-	}
-}
-
-// currentMeta returns the size and expiry times of a Redis key that the transaction has changed, for updating the
-// counters. userKey is the length of the Redis key in bytes.
-func (p *txRow) currentMeta(userKey int) rowcache.Meta {
-	if !p.exists {
-		return rowcache.Meta{}
-	}
-	var r Row
-	r.mustDecode(p.value)
-	return rowcache.Meta{Exists: true, Bytes: rowBytes(userKey, p.value, &r), ExpireMS: r.ExpireMS, NextMS: r.NextMS}
-}
-
-// expired reports whether the Redis key that p stores has expired. p.value must be loaded.
-func (p *txRow) expired(now int64) bool {
-	var r Row
-	r.mustDecode(p.value)
-	return r.expired(now)
-}
-
-// Get returns the row of a key, or false if the key is missing or has expired. The row's Data must not be modified, and
-// is valid until Commit or End, unless the caller opts in to the reuse of memory (tx_edit.go).
-func (tx *Tx) Get(db DB, key []byte) (r Row, ok bool) {
-	ok = tx.Read(db, key, &r)
-	return r, ok
-}
-
-// Read is like Get, but decodes into r, which must be a zero Row. It leaves r zero if the key is missing or has
-// expired.
-func (tx *Tx) Read(db DB, key []byte, r *Row) bool {
-	p := tx.loadKeyRow(db, key)
-	if !p.exists {
-		return false
-	}
-	if p.cached != borrowed {
-		tx.opts.Work.Spend(work.Copy(len(p.value)))
-	}
-	r.mustDecode(slices.Clip(p.value))
-	tx.notifyIfExpired(db, key, r)
-	if r.expired(tx.now) {
-		*r = Row{}
-		return false
-	}
-	return true
-}
-
-// Put inserts or replaces the main row of a Redis key. It copies key and r.Data. The old value may have further rows,
-// such as a large hash's fields. Unless r refers to these rows by the same Version, they are deleted later in the
-// background.
-func (tx *Tx) Put(db DB, key []byte, r Row) {
-	tx.put(db, key, &r)
-	tx.notify(db, key, Written)
-}
-
-func (tx *Tx) put(db DB, key []byte, r *Row) {
-	tx.opts.Work.Spend(work.WrittenRow + work.Copy(len(r.Data)))
-	if db.i == functionsDB {
-		tx.invalidateFunctionIndex()
-	}
-	p := tx.peekKeyRow(db, key)
-	if p.exists && p.loaded {
-		tx.discardOldValue(db, key, p.value, r.Spread, r.Version)
-	}
-	if r.Spread && len(tx.spill.versions) > 0 {
-		if m, _ := tx.spill.find(r.Version); m != nil {
-			m.referenced = true
-		}
-	}
-	if n := len(r.Data); p.dirty && !r.Spread && n >= reuseBytesMin && n < arena.LargeBytes {
-		tx.putReusingMemory(p, r)
-		return
-	}
-	tx.reserveRowMemory(len(r.Data))
-	tx.setKeyRow(p, tx.keys.encodeRow(r), false)
-}
-
-// PutWithoutNotify is like Put, but doesn't invalidate WATCH or notify the listener. It is used for changes to a stream's
-// consumer groups, which Redis doesn't treat as changes to the key.
-func (tx *Tx) PutWithoutNotify(db DB, key []byte, r Row) {
-	p := tx.peekKeyRow(db, key)
-	quiet := !p.dirty || p.quiet
-	tx.put(db, key, &r)
-	tx.peekKeyRow(db, key).quiet = quiet
-}
-
-// Delete removes a key in constant time, whatever the size of its value. It reports whether the key existed and had not
-// expired.
-func (tx *Tx) Delete(db DB, key []byte) bool {
-	if db.i == functionsDB {
-		tx.invalidateFunctionIndex()
-	}
-	p := tx.peekKeyRow(db, key)
-	if !p.exists {
-		return false
-	}
-	expired := p.old.ExpireMS != 0 && p.old.ExpireMS <= tx.now
-	if p.loaded {
-		var r Row
-		r.mustDecode(p.value)
-		tx.discardOldValue(db, key, p.value, false, 0)
-		expired = r.expired(tx.now)
-	}
-	tx.setKeyRow(p, nil, expired)
-	tx.notify(db, key, Deleted)
-	return !expired
-}
-
-// discardOldValue cleans up after a Redis key's old value, which is being replaced or deleted. value is the key's old
-// encoded row, and spread and version are fields of its new Row.
-//
-// If the old value has further rows that the new value doesn't use, discardOldValue writes a marker so that they are deleted
-// in the background. If the old value is a hash whose fields have all expired, these fields are added to the expiry
-// statistics.
-func (tx *Tx) discardOldValue(db DB, key, value []byte, spread bool, version uint64) {
-	var old Row
-	old.mustDecode(value)
-	if count := tx.store.opts.CountFields; count != nil && old.expiryState(tx.now) == Emptied {
-		tx.expired.fields += count(old)
-	}
-	if !old.Spread || (spread && version == old.Version) {
-		return
-	}
-	if m, _ := tx.spill.find(old.Version); m != nil {
-		// The value was partly committed early, which has already written the marker.
-		if m.referenced, m.dropped = false, true; m.spilled {
-			return
-		}
-	}
-	tx.key = appendGarbageRow(tx.key[:0], db.ks.prefix, old.Version)
-	v := binary.AppendUvarint(nil, old.Count)
-	tx.write(tx.key, append(v, key...))
-	tx.counterDelta(db.ks).Garbage++
-}
-
-// write adds a row to the write set. It is for all rows except the main row of a Redis key, which Put writes.
-func (tx *Tx) write(key, value []byte) *txRow {
-	tx.opts.Work.Spend(work.Copy(len(value)))
-	p := tx.nonKeyRowForWrite(key)
-	tx.reserveRowMemory(len(value))
-	p.value, p.exists, p.dirty = tx.others.Copy(value), true, true
-	return p
-}
-
-func (tx *Tx) remove(key []byte) {
-	p := tx.nonKeyRowForWrite(key)
-	p.value, p.exists, p.dirty = nil, false, true
-}
-
-// nonKeyRowForWrite returns a row of tx.others for the caller to change, and adds it if necessary.
-func (tx *Tx) nonKeyRowForWrite(key []byte) *txRow {
-	tx.opts.Work.Spend(work.WrittenRow + work.Copy(len(key)))
-	h := xxhash.Sum64(key)
-	if p := tx.others.find(h, key); p != nil {
-		tx.others.markChanged(p)
-		p.reusable = false
-		return p
-	}
-	tx.chargeMemory(len(key))
-	return tx.others.add(h, key)
-}
-
-// counterDelta returns the transaction's pending change to a keyspace's counters, and creates it on first use.
-func (tx *Tx) counterDelta(ks *keyspace) *replog.Delta {
-	for i := range tx.entry.deltas {
-		if d := &tx.entry.deltas[i]; d.Keyspace == ks.number {
-			return d
-		}
-	}
-	tx.entry.deltas = append(tx.entry.deltas, replog.Delta{Namespace: tx.ns.id, Keyspace: ks.number})
-	return &tx.entry.deltas[len(tx.entry.deltas)-1]
 }

@@ -10,7 +10,7 @@ package store
 // *budget.Error, the writes have not taken effect. After ErrUncommitted, what was read must not be used.
 func (tx *Tx) Commit(d Durability) error {
 	switch {
-	case tx.queue.inSet:
+	case tx.queue.inSet: // The result is already in tx.queue.err.
 	case !tx.hasWrites():
 		return tx.commitUnchanged(d)
 	default:
@@ -106,8 +106,14 @@ type CommitSet struct{ txs []*Tx }
 
 // PrepareForSet encodes a transaction's writes, and reports whether it must now be added to a CommitSet. Otherwise its Size exceeds
 // bytesMax, which must be at most SetTxBytesMax, or it has nothing to append, and the caller calls Commit at once.
-func PrepareForSet(tx *Tx, bytesMax int) bool {
-	if m := &tx.mem; m.heavy || m.large || m.huge || tx.opts.Exclusive || tx.SizeExceeds(bytesMax) || len(tx.indexes.changed) > 0 || !tx.hasWrites() {
+func PrepareForSet(tx *Tx, bytesMax int) (mustAdd bool) {
+	if tx.mem.heavy || tx.mem.large || tx.mem.huge {
+		return false
+	}
+	if tx.opts.Exclusive || tx.SizeExceeds(bytesMax) {
+		return false
+	}
+	if len(tx.indexes.changed) > 0 || !tx.hasWrites() {
 		return false
 	}
 	if writeDelay(tx, bytesMax) > 0 { // It would delay the whole set.
