@@ -33,48 +33,51 @@ func (m *Member) Acks(index uint64) Acks {
 type streamFilter func(k *followerState, index uint64) bool
 
 func (m *Member) countAcks(index uint64, counts streamFilter) Acks {
-	o := m.source
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	a := Acks{Primary: o.store != nil, Changed: o.acked.reset.Next()}
-	if o.store == nil {
-		return a
+	src := m.source
+	src.mu.Lock()
+	defer src.mu.Unlock()
+	acks := Acks{Primary: src.store != nil, Changed: src.acked.reset.Next()}
+	if src.store == nil {
+		return acks
 	}
-	log := o.store.Log().State()
+	log := src.store.Log().State()
 	index = min(index, log.Last)
-	a.LocalSynced = log.SyncedIndex >= index
-	g := m.newestGroup()
-	pending := false
-	for _, id := range g.GetReplicas() {
-		if standby.Is(g, id) {
+	acks.LocalSynced = log.SyncedIndex >= index
+	replicaGroup := m.newestGroup()
+	pending := false // Whether a connected replica has yet to acknowledge the entry.
+	for _, id := range replicaGroup.GetReplicas() {
+		if standby.Is(replicaGroup, id) {
 			continue
 		}
-		written, synced, connected := o.hasAcknowledged(id, index, counts)
-		pending = pending || connected && !(written && synced)
+		written, synced, connected := src.hasAcknowledged(id, index, counts)
+		if connected && (!written || !synced) {
+			pending = true
+		}
 		if written {
-			a.Written++
+			acks.Written++
 		}
 		if synced {
-			a.Synced++
+			acks.Synced++
 		}
 	}
 	if pending {
-		a.Changed = o.acked.next(index)
+		acks.Changed = src.acked.next(index)
 	}
-	return a
+	return acks
 }
 
 // hasAcknowledged reports whether a node has acknowledged an entry as written and as fsynced. It checks all streams, because a node
 // that has reconnected has two for a while. The caller holds o.mu.
 func (o *source) hasAcknowledged(nodeID string, index uint64, counts streamFilter) (written, synced, connected bool) {
-	for k := range o.followers {
-		if k.nodeID == nodeID {
+	for stream := range o.followers {
+		if stream.nodeID == nodeID {
 			connected = true
-			k.mu.Lock()
-			if !k.staged && counts(k, index) {
-				written, synced = written || k.ack.GetWrittenIndex() >= index, synced || k.ack.GetSyncedIndex() >= index
+			stream.mu.Lock()
+			if !stream.staged && counts(stream, index) {
+				written = written || stream.ack.GetWrittenIndex() >= index
+				synced = synced || stream.ack.GetSyncedIndex() >= index
 			}
-			k.mu.Unlock()
+			stream.mu.Unlock()
 		}
 	}
 	return written, synced, connected
@@ -86,29 +89,30 @@ type ackProgress struct {
 	staged                   bool
 }
 
-// progress requires k.mu.
+// progress returns what the follower has acknowledged so far. The caller holds k.mu.
 func (k *followerState) progress() ackProgress {
 	return ackProgress{k.ack.GetWrittenIndex(), k.ack.GetSyncedIndex(), k.ack.GetAppliedIndex(), k.staged}
 }
 
-// notifyAck wakes the waiters on Acks.Changed whose counts an acknowledgement may have raised. It has confirmed the given barriers.
+// notifyAck wakes the waiters on Acks.Changed whose counts an acknowledgement may have raised.
+// barriers are the read barriers that it has confirmed.
 func (m *Member) notifyAck(before, after ackProgress, barriers []*atollpb.ReadBarrier) {
-	o := m.source
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if g := m.newestGroup(); g != o.acked.group || before.staged != after.staged {
-		o.acked.group = g
-		o.acked.wakeAll()
+	src := m.source
+	src.mu.Lock()
+	defer src.mu.Unlock()
+	if newest := m.newestGroup(); newest != src.acked.group || before.staged != after.staged {
+		src.acked.group = newest
+		src.acked.wakeAll()
 		return
 	}
 	visible := after.applied
 	for _, b := range barriers {
 		visible = max(visible, b.GetIndex())
 	}
-	o.acked.wakeRange(before.written, after.written)
-	o.acked.wakeRange(before.synced, after.synced)
-	o.acked.wakeRange(before.applied, visible)
-	o.acked.every.Wake()
+	src.acked.wakeRange(before.written, after.written)
+	src.acked.wakeRange(before.synced, after.synced)
+	src.acked.wakeRange(before.applied, visible)
+	src.acked.every.Wake()
 }
 
 // ackSignalsMax bounds the memory of ackSignals beside a replica that is far behind.

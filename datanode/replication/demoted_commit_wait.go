@@ -19,7 +19,7 @@ type demotedWaiter struct {
 // mayHaveAppliedUncommitted reports whether this node has led an epoch, or prepared to, and s has applied no entry of a later
 // one. A replica applies an entry of a later epoch only once it is committed, and with it all earlier entries. A full sync
 // can also install uncommitted entries, which Member.uncommitted covers.
-func (m *Member) mayHaveAppliedUncommitted(s *store.Store) (bool, error) {
+func (m *Member) mayHaveAppliedUncommitted(s *store.Store) (uncommitted bool, err error) {
 	_, vote, _, _ := m.votes.state()
 	if vote.Source.Node == m.cfg.NodeID {
 		return true, nil
@@ -46,12 +46,14 @@ func (demotedWaiter) Appending(uint64) {}
 // Keep implements store.CommitWaiter. It polls until a reply that depends on the entry may be sent. It returns
 // store.ErrMaybe (outcome unknown) after a timeout, or when the store is closing or changing its role.
 func (d demotedWaiter) Keep(index uint64, level store.Durability) error {
-	for over := time.Now().Add(d.scale.Scale(commitWaitMax)); !d.Kept(index, level); time.Sleep(leaderTick) {
+	deadline := time.Now().Add(d.scale.Scale(commitWaitMax))
+	for !d.Kept(index, level) {
 		// Give up if a role change is waiting for this transaction, because the entry may only be committed after that
 		// change.
-		if time.Now().After(over) || d.store.RoleChangeOrClosePending() {
+		if time.Now().After(deadline) || d.store.RoleChangeOrClosePending() {
 			return store.ErrMaybe
 		}
+		time.Sleep(leaderTick)
 	}
 	return nil
 }

@@ -3,9 +3,9 @@
 //
 // Start reading at member.go and role.go, which decide the node's role. The other files fall into these parts:
 //
-//   - The primary: leader.go tracks acknowledgements and the lease, primary_stream.go serves a follower's stream,
-//     primary_sender.go and primary_direct_send.go send the log on it, and follow_decision.go decides whether a replica can
-//     continue, must truncate its log, or needs a full sync.
+//   - The primary: leader.go tracks acknowledgements and the lease, and leader_loop.go renews the lease and changes the
+//     in-sync set. primary_stream.go serves a follower's stream, and primary_sender.go and primary_direct_send.go send the
+//     log on it. follow_decision.go decides whether a replica can continue, must truncate its log, or needs a full sync.
 //   - A replica: follower.go connects to the primary, and follower_stream.go appends and applies its entries.
 //   - WAIT: acks.go counts the replicas that have an entry, and read_barriers.go makes their reads wait for it.
 //   - Other regions: standbys.go.

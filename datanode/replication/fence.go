@@ -30,8 +30,8 @@ func (m *Member) checkRecipient(clusterID, nodeID string, groupID uint32) error 
 // FenceEpoch fences an epoch before a failover: this node durably refuses all further entries of the epoch, and returns
 // the end of its log. If this node is the epoch's primary, it first lets its pending writes finish, and acknowledges no
 // write after that. A fenced primary continues to stream its log to the replicas.
-func (m *Member) FenceEpoch(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb.PromiseResponse, error) {
-	if err := m.checkRecipient(r.GetClusterId(), r.GetToNodeId(), r.GetGroupId()); err != nil {
+func (m *Member) FenceEpoch(ctx context.Context, request *atollpb.PromiseRequest) (*atollpb.PromiseResponse, error) {
+	if err := m.checkRecipient(request.GetClusterId(), request.GetToNodeId(), request.GetGroupId()); err != nil {
 		return nil, err
 	}
 	s := m.current.Load()
@@ -39,24 +39,24 @@ func (m *Member) FenceEpoch(ctx context.Context, r *atollpb.PromiseRequest) (*at
 		return &atollpb.PromiseResponse{Refused: "this node has no data yet"}, nil
 	}
 	if m.isStalled() {
-		return m.refuseWhileStalled(ctx, r.GetEpoch()), nil
+		return m.refuseWhileStalled(ctx, request.GetEpoch()), nil
 	}
 	if !m.awaitJoin(ctx) {
 		return &atollpb.PromiseResponse{Refused: "this node hasn't reached the metadata service since it started"}, nil
 	}
-	if at := r.GetReach(); at != nil {
-		wait, cancel := context.WithTimeout(ctx, time.Duration(r.GetWaitMs())*time.Millisecond)
+	if at := request.GetReach(); at != nil {
+		wait, cancel := context.WithTimeout(ctx, time.Duration(request.GetWaitMs())*time.Millisecond)
 		defer cancel()
 		if err := waitForEntry(wait, s, at); err != nil {
 			return &atollpb.PromiseResponse{Refused: "this node's log hasn't caught up with the primary's log"}, nil
 		}
 	}
-	m.stopAcknowledging(r.GetEpoch())
-	if err := m.votes.fence(r.GetEpoch()); err != nil {
+	m.stopAcknowledging(request.GetEpoch())
+	if err := m.votes.fence(request.GetEpoch()); err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
-	m.stopAcknowledging(r.GetEpoch()) // This node may have become the primary since the first call.
-	restarted := !m.votes.sinceStart().IsVerified(r.GetEpoch())
+	m.stopAcknowledging(request.GetEpoch()) // This node may have become the primary since the first call.
+	restarted := !m.votes.sinceStart().IsVerified(request.GetEpoch())
 	if m.current.Load() != s { // A full sync has replaced the store and its log meanwhile.
 		return &atollpb.PromiseResponse{Refused: "a full sync has just replaced this node's log"}, nil
 	}
@@ -70,10 +70,10 @@ func (m *Member) FenceEpoch(ctx context.Context, r *atollpb.PromiseRequest) (*at
 			return &atollpb.PromiseResponse{Refused: err.Error()}, nil
 		}
 	}
-	m.cfg.Logger.Info("fenced an epoch", "epoch", r.GetEpoch(), "log_epoch", log.End().Epoch, "last_index", log.Last)
+	m.cfg.Logger.Info("fenced an epoch", "epoch", request.GetEpoch(), "log_epoch", log.End().Epoch, "last_index", log.Last)
 	return &atollpb.PromiseResponse{
 		Member: self.Proto(), Epoch: vote.Promised - 1, HistoryId: log.History, Epochs: group.StartMessages(log.Epochs), LastIndex: log.Last,
-		Opened: m.hasBegunServing(r.GetEpoch()), Restarted: restarted,
+		Opened: m.hasBegunServing(request.GetEpoch()), Restarted: restarted,
 	}, nil
 }
 
@@ -92,13 +92,14 @@ func waitForEntry(ctx context.Context, s *store.Store, at *atollpb.Position) err
 func (m *Member) stopAcknowledging(epoch uint64) {
 	m.roleMu.Lock() // Keeps this node from starting to lead a new epoch before the store is stopped.
 	defer m.roleMu.Unlock()
-	r := m.leader.Load()
-	if r == nil || r.epoch > epoch || r.hasEnded() {
+	leader := m.leader.Load()
+	if leader == nil || leader.epoch > epoch || leader.hasEnded() {
 		return
 	}
-	late := time.AfterFunc(m.cfg.TimeoutScale.Scale(drainMax), r.endAfterDrain) // Writes that still wait by then fail with store.ErrMaybe.
-	r.store.StopWrites(store.Quiesced)                                          // Stop waits for the pending writes.
-	late.Stop()
-	r.end()
-	r.store.SetCommitWaiter(demotedWaiter{r.store, m.cfg.TimeoutScale})
+	// StopWrites waits for the pending writes. Those that still wait after drainMax fail with store.ErrMaybe.
+	drainTimer := time.AfterFunc(m.cfg.TimeoutScale.Scale(drainMax), leader.endAfterDrain)
+	leader.store.StopWrites(store.Quiesced)
+	drainTimer.Stop()
+	leader.end()
+	leader.store.SetCommitWaiter(demotedWaiter{leader.store, m.cfg.TimeoutScale})
 }

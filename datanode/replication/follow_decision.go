@@ -33,70 +33,71 @@ func differ(a, b *uint32) bool {
 //
 // Epoch and index alone don't identify an entry, because a primary whose disk lost written pages reuses indexes within
 // its epoch. The last common entry is therefore also compared by checksum, if both nodes know the checksum.
-func decide(s sourceState, h *atollpb.SinkHello) *atollpb.FollowDecision {
-	d := &atollpb.FollowDecision{Epoch: s.epoch, LastIndex: s.log.Last, Action: atollpb.FollowAction_FOLLOW_ACTION_SNAPSHOT}
-	at := h.GetWritten()
-	if h.GetEpoch() > s.epoch {
-		d.Action = atollpb.FollowAction_FOLLOW_ACTION_REFUSE
-		d.Reason = fmt.Sprintf("the follower has seen epoch %d, but this node is at epoch %d", h.GetEpoch(), s.epoch)
-		return d
+func decide(primary sourceState, hello *atollpb.SinkHello) *atollpb.FollowDecision {
+	decision := &atollpb.FollowDecision{Epoch: primary.epoch, LastIndex: primary.log.Last, Action: atollpb.FollowAction_FOLLOW_ACTION_SNAPSHOT}
+	written := hello.GetWritten()
+	if hello.GetEpoch() > primary.epoch {
+		decision.Action = atollpb.FollowAction_FOLLOW_ACTION_REFUSE
+		decision.Reason = fmt.Sprintf("the follower has seen epoch %d, but this node is at epoch %d", hello.GetEpoch(), primary.epoch)
+		return decision
 	}
 	switch {
-	case at.GetHistoryId() == "":
-		d.Reason = "the follower has no data"
-		return d
-	case at.GetHistoryId() != s.log.History:
-		d.Diverged = true
-		d.Reason = fmt.Sprintf("the follower's replication history id is %s, but the primary's is %s", at.GetHistoryId(), s.log.History)
-		return d
+	case written.GetHistoryId() == "":
+		decision.Reason = "the follower has no data"
+		return decision
+	case written.GetHistoryId() != primary.log.History:
+		decision.Diverged = true
+		decision.Reason = fmt.Sprintf("the follower's replication history id is %s, but the primary's is %s", written.GetHistoryId(), primary.log.History)
+		return decision
 	}
-	end, known := group.Fork(logOf(h), s.log)
+	end, known := group.Fork(logOf(hello), primary.log)
 	if !known {
-		d.Diverged = true
-		d.Reason = fmt.Sprintf("the follower's epoch %d is not in the primary's log", at.GetEpoch())
-		return d
+		decision.Diverged = true
+		decision.Reason = fmt.Sprintf("the follower's epoch %d is not in the primary's log", written.GetEpoch())
+		return decision
 	}
-	cut, why := cutOf(s, h, end)
+	cut, why := cutOf(primary, hello, end)
 	if why != "" {
-		d.Diverged, d.Reason = true, why
-		return d
+		decision.Diverged, decision.Reason = true, why
+		return decision
 	}
-	next := at.GetIndex() + 1
+	next := written.GetIndex() + 1
 	if cut != nil {
 		next = *cut + 1
 	}
-	if next < s.first {
-		d.Reason = fmt.Sprintf("the primary's log begins at entry %d, but the follower needs entry %d", s.first, next)
-		d.Unproven = at.GetIndex() > s.acked && !same(s.written, h.WrittenSum)
-		return d
+	if next < primary.first {
+		decision.Reason = fmt.Sprintf("the primary's log begins at entry %d, but the follower needs entry %d", primary.first, next)
+		decision.Unproven = written.GetIndex() > primary.acked && !same(primary.written, hello.WrittenSum)
+		return decision
 	}
-	d.Action = atollpb.FollowAction_FOLLOW_ACTION_CONTINUE
+	decision.Action = atollpb.FollowAction_FOLLOW_ACTION_CONTINUE
 	if cut != nil {
-		d.Action, d.CutIndex = atollpb.FollowAction_FOLLOW_ACTION_CUT, *cut
-		d.Reason = fmt.Sprintf("the logs differ after entry %d", *cut)
+		decision.Action, decision.CutIndex = atollpb.FollowAction_FOLLOW_ACTION_CUT, *cut
+		decision.Reason = fmt.Sprintf("the logs differ after entry %d", *cut)
 	}
-	return d
+	return decision
 }
 
 // cutOf returns the index after which the follower must truncate its log, or nil if no truncation is needed. end is the
 // last index that the follower's and the primary's logs share, judging by their epochs. If truncating can't repair the
 // follower, diverged gives the reason.
-func cutOf(s sourceState, h *atollpb.SinkHello, end uint64) (cut *uint64, diverged string) {
-	at, applied := h.GetWritten(), h.GetAppliedIndex()
-	beyond := at.GetIndex() > end
+func cutOf(primary sourceState, hello *atollpb.SinkHello, end uint64) (cut *uint64, diverged string) {
+	written := hello.GetWritten()
+	applied := hello.GetAppliedIndex()
+	beyond := written.GetIndex() > end
 	switch {
-	case !beyond && !differ(s.written, h.WrittenSum):
+	case !beyond && !differ(primary.written, hello.WrittenSum):
 		return nil, ""
-	case beyond && (applied > end || h.GetWasPrimaryBeyond()):
-		return nil, fmt.Sprintf("the follower has applied, or written as the primary, entries after entry %d, which is the last entry that it shares with the primary; its log ends in epoch %d", end, at.GetEpoch())
-	case same(s.applied, h.AppliedSum): // The follower never applied the entries after this index.
+	case beyond && (applied > end || hello.GetWasPrimaryBeyond()):
+		return nil, fmt.Sprintf("the follower has applied, or written as the primary, entries after entry %d, which is the last entry that it shares with the primary; its log ends in epoch %d", end, written.GetEpoch())
+	case same(primary.applied, hello.AppliedSum): // The follower never applied the entries after this index.
 		return &applied, ""
-	case beyond && !differ(s.applied, h.AppliedSum): // A checksum is unknown, as when either node runs an earlier release.
+	case beyond && !differ(primary.applied, hello.AppliedSum): // A checksum is unknown, as when either node runs an earlier release.
 		return &end, ""
 	case beyond:
 		return nil, fmt.Sprintf("entry %d, which the follower has applied, differs from the primary's", applied)
 	}
-	return nil, fmt.Sprintf("entry %d of epoch %d differs from the primary's", at.GetIndex(), at.GetEpoch())
+	return nil, fmt.Sprintf("entry %d of epoch %d differs from the primary's", written.GetIndex(), written.GetEpoch())
 }
 
 // logOf returns the summary of a follower's log. A follower of an earlier release reports only its last epoch.

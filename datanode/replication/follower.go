@@ -38,7 +38,9 @@ type follower struct {
 	epoch  uint64       // The epoch of the primary.
 	source group.Member // The primary's identity. It is zero if the primary doesn't track an in-sync set.
 
-	forked    *store.Store // The store that the primary has reported as diverged, if any.
+	// forked is the store that the primary has reported as diverged, if any. A full sync may replace this store even
+	// with data that ends at an earlier position, which it otherwise refuses to do.
+	forked    *store.Store
 	installed *store.Store // The store that the last full sync installed.
 	// reopened is the store that was last reopened to drop uncommitted writes. That is tried only once per store.
 	reopened *store.Store
@@ -90,7 +92,8 @@ func (f *follower) run(ctx context.Context) error {
 	var backoff streamBackoff
 	var ended outage.Teller
 	for {
-		began, address := f.m.cfg.Now(), f.primaryAddress()
+		began := f.m.cfg.Now()
+		address := f.primaryAddress()
 		err := f.runStream(ctx)
 		f.m.updateStatus(func(s *Status) { s.SourceUp = false })
 		switch {
@@ -106,8 +109,8 @@ func (f *follower) run(ctx context.Context) error {
 			f.m.cfg.Logger.Warn("the stream from the primary ended; retrying", "primary", f.primary, "err", err, "times", times, "retry_in", pause)
 		}
 		f.serveWithoutPrimary(err)
-		if small, ok := errors.AsType[spaceError](err); ok {
-			f.awaitSpace(ctx, pause, address, small.need)
+		if noSpace, ok := errors.AsType[spaceError](err); ok {
+			f.awaitSpace(ctx, pause, address, noSpace.need)
 		} else {
 			f.waitBeforeReconnect(ctx, pause, address)
 		}
@@ -146,13 +149,15 @@ func (f *follower) serveWithoutPrimary(err error) {
 // detectDivergence marks this node's data as diverged if the group's metadata shows that the node has applied entries that
 // the group never kept. The check is needed because a restart forgets that a primary reported the node as diverged.
 func (f *follower) detectDivergence() {
-	s, g := f.m.current.Load(), f.m.placement().Group
+	s := f.m.current.Load()
+	g := f.m.placement().Group
 	if s == nil || g.GetHistoryId() == "" {
 		return
 	}
 	applied := s.Applied()
 	appliedLog := group.Log{History: applied.History, Epochs: []group.EpochStart{{Epoch: applied.Epoch, Index: applied.Index}}, Last: applied.Index}
-	end, known := group.Fork(appliedLog, group.Log{History: applied.History, Epochs: group.StartsOf(g.GetEpochs()), Last: applied.Index})
+	groupLog := group.Log{History: applied.History, Epochs: group.StartsOf(g.GetEpochs()), Last: applied.Index}
+	end, known := group.Fork(appliedLog, groupLog)
 	switch {
 	case applied.History != g.GetHistoryId() && applied.Epoch > g.GetEpoch():
 		why := reasonNewerData(g.GetId())
@@ -267,29 +272,30 @@ func (m *Member) hasDirectLog() bool {
 }
 
 func (f *follower) buildHello(ctx context.Context, s *store.Store) *atollpb.SinkHello {
-	h := &atollpb.SinkHello{
+	hello := &atollpb.SinkHello{
 		ClusterId: f.m.cfg.ClusterID(), NodeId: f.m.cfg.NodeID, Incarnation: f.m.cfg.Incarnation,
 		ToNodeId: f.primary, Written: &atollpb.Position{}, WireVersion: rpc.WireVersion, SentinelAddr: f.m.cfg.SentinelAddr,
 		ReadBarriers: true, Restarted: f.m.votes.sinceStart().CaughtUp == 0,
 	}
 	if v := f.m.cfg.Views.Current(); v != nil {
-		h.ViewRevision = v.Revision()
-		h.Epoch = v.Group(f.m.GroupID()).GetEpoch()
+		hello.ViewRevision = v.Revision()
+		hello.Epoch = v.Group(f.m.GroupID()).GetEpoch()
 	}
 	if s != nil {
-		st, applied := s.Log().State(), s.Applied()
-		h.Written = &atollpb.Position{HistoryId: applied.History, Epoch: st.LastEpoch, Index: st.Last}
-		h.AppliedIndex = applied.Index
-		h.Epoch = max(h.Epoch, st.LastEpoch)
+		log := s.Log().State()
+		applied := s.Applied()
+		hello.Written = &atollpb.Position{HistoryId: applied.History, Epoch: log.LastEpoch, Index: log.Last}
+		hello.AppliedIndex = applied.Index
+		hello.Epoch = max(hello.Epoch, log.LastEpoch)
 		self, vote, _, _ := f.m.votes.state()
-		h.Epoch = max(h.Epoch, vote.Promised)
-		h.Member, h.Epochs = self.Proto(), group.StartMessages(s.Log().EpochSummary().Epochs)
-		h.WrittenSum = lost.EntryChecksum(ctx, s, st.Last)
-		if h.AppliedSum = h.WrittenSum; applied.Index != st.Last {
-			h.AppliedSum = lost.EntryChecksum(ctx, s, applied.Index)
+		hello.Epoch = max(hello.Epoch, vote.Promised)
+		hello.Member, hello.Epochs = self.Proto(), group.StartMessages(s.Log().EpochSummary().Epochs)
+		hello.WrittenSum = lost.EntryChecksum(ctx, s, log.Last)
+		if hello.AppliedSum = hello.WrittenSum; applied.Index != log.Last {
+			hello.AppliedSum = lost.EntryChecksum(ctx, s, applied.Index)
 		}
 	}
-	return h
+	return hello
 }
 
 // persistFollowedPrimary persists which primary this node follows, if that primary tracks an in-sync set. It does nothing during
@@ -316,17 +322,17 @@ func (f *follower) truncateLog(s *store.Store, d *atollpb.FollowDecision) error 
 
 // applyCatchUpDecision carries out the primary's answer to the follower's first message: continue, truncate, or take a full
 // sync.
-func (f *follower) applyCatchUpDecision(ctx context.Context, cancel context.CancelFunc, client atollpb.ReplicationClient, stream sourceStream, s *store.Store, d *atollpb.FollowDecision) error {
-	switch d.GetAction() {
+func (f *follower) applyCatchUpDecision(ctx context.Context, cancel context.CancelFunc, client atollpb.ReplicationClient, stream sourceStream, s *store.Store, decision *atollpb.FollowDecision) error {
+	switch decision.GetAction() {
 	case atollpb.FollowAction_FOLLOW_ACTION_CUT:
-		if applied := s.Applied().Index; d.GetCutIndex() < applied {
-			return fmt.Errorf("%w: the source requested a log truncation after entry %d, but this node has already applied entry %d", errWire, d.GetCutIndex(), applied)
+		if applied := s.Applied().Index; decision.GetCutIndex() < applied {
+			return fmt.Errorf("%w: the source requested a log truncation after entry %d, but this node has already applied entry %d", errWire, decision.GetCutIndex(), applied)
 		}
-		if err := f.m.lost.PreserveDivergedData(ctx, s, d); err != nil {
+		if err := f.m.lost.PreserveDivergedData(ctx, s, decision); err != nil {
 			return err
 		}
-		f.m.cfg.Logger.Warn("truncating the log", "after", d.GetCutIndex(), "reason", d.GetReason())
-		if err := f.truncateLog(s, d); err != nil {
+		f.m.cfg.Logger.Warn("truncating the log", "after", decision.GetCutIndex(), "reason", decision.GetReason())
+		if err := f.truncateLog(s, decision); err != nil {
 			return err
 		}
 	case atollpb.FollowAction_FOLLOW_ACTION_CONTINUE:
@@ -335,8 +341,8 @@ func (f *follower) applyCatchUpDecision(ctx context.Context, cancel context.Canc
 		// The primary has rejected the store of the full sync in progress. The next stream asks about the store that is
 		// being served.
 		if f.staged != nil {
-			f.m.cfg.Logger.Warn("the full sync under way can't go on", "primary", f.primary, "reason", d.GetReason())
-			if err := f.m.lost.PreserveDivergedData(ctx, f.staged.store, d); err != nil {
+			f.m.cfg.Logger.Warn("the full sync under way can't go on", "primary", f.primary, "reason", decision.GetReason())
+			if err := f.m.lost.PreserveDivergedData(ctx, f.staged.store, decision); err != nil {
 				return err
 			}
 			f.closeStaged()
@@ -345,28 +351,28 @@ func (f *follower) applyCatchUpDecision(ctx context.Context, cancel context.Canc
 			}
 			return errAgain
 		}
-		if f.shouldTryRollback(s, d) {
+		if f.shouldTryRollback(s, decision) {
 			return f.rollBackByReopening(s)
 		}
-		f.m.cfg.Logger.Info("a full sync is needed", "primary", f.primary, "reason", d.GetReason(), "diverged", d.GetDiverged())
+		f.m.cfg.Logger.Info("a full sync is needed", "primary", f.primary, "reason", decision.GetReason(), "diverged", decision.GetDiverged())
 		if f.m.current.Load() != nil {
-			f.m.setState(atollpb.NodeState_NODE_STATE_SERVING, "a full sync is under way: "+d.GetReason())
+			f.m.setState(atollpb.NodeState_NODE_STATE_SERVING, "a full sync is under way: "+decision.GetReason())
 		}
-		if s != nil && d.GetDiverged() {
+		if s != nil && decision.GetDiverged() {
 			f.forked = s
-			f.handleDivergence(d.GetReason())
+			f.handleDivergence(decision.GetReason())
 		}
 		f.m.blocked.CompareAndSwap(&f.m.starting, nil)
-		if err := f.m.lost.PreserveDivergedData(ctx, f.m.current.Load(), d); err != nil {
+		if err := f.m.lost.PreserveDivergedData(ctx, f.m.current.Load(), decision); err != nil {
 			return err
 		}
 		return f.downloadSnapshot(ctx, client)
 	default:
-		return fmt.Errorf("refused by %s: %s", f.primary, d.GetReason())
+		return fmt.Errorf("refused by %s: %s", f.primary, decision.GetReason())
 	}
-	f.epoch, f.source = d.GetEpoch(), group.MemberOf(d.GetSource())
+	f.epoch, f.source = decision.GetEpoch(), group.MemberOf(decision.GetSource())
 	if f.staged == nil {
-		f.enforceBarriers(s, d.GetBarriers())
+		f.enforceBarriers(s, decision.GetBarriers())
 		f.m.blocked.Store(nil)
 		f.m.setState(atollpb.NodeState_NODE_STATE_SERVING, "")
 	}
@@ -374,5 +380,5 @@ func (f *follower) applyCatchUpDecision(ctx context.Context, cancel context.Canc
 		return err
 	}
 	f.m.updateStatus(func(st *Status) { st.SourceUp, st.Heard = true, f.m.cfg.Now() })
-	return f.receive(ctx, cancel, stream, s, d)
+	return f.receive(ctx, cancel, stream, s, decision)
 }

@@ -34,9 +34,9 @@ type streamBackoff struct{ retry.Backoff }
 // the backoff. idle is how long the primary keeps an unused checkpoint.
 func (b *streamBackoff) delayAfter(err error, lasted, idle time.Duration) time.Duration {
 	b.Min, b.Max = followBackoffMin, followBackoffMax
-	_, small := errors.AsType[spaceError](err)
+	_, noSpace := errors.AsType[spaceError](err)
 	switch {
-	case small: // Frequent requests would keep the checkpoint alive, which fills the primary's disk.
+	case noSpace: // Frequent requests would keep the checkpoint alive, which fills the primary's disk.
 		b.Min, b.Max = 2*idle, spaceBackoffMax*idle
 	case errors.Is(err, store.ErrDiskFull), errors.Is(err, store.ErrLost):
 		b.Max = fullBackoffMax
@@ -53,7 +53,8 @@ func (f *follower) awaitSpace(ctx context.Context, d time.Duration, address stri
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	for ctx.Err() == nil && f.primaryAddress() == address {
-		if u, err := f.m.cfg.FS.GetDiskUsage(f.m.cfg.Dir); err == nil && u.AvailBytes >= need {
+		usage, err := f.m.cfg.FS.GetDiskUsage(f.m.cfg.Dir)
+		if err == nil && usage.AvailBytes >= need {
 			return
 		}
 		f.waitBeforeReconnect(ctx, spaceCheckEvery, address)

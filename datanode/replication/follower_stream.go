@@ -26,14 +26,21 @@ type receiver struct {
 	primaryEnd uint64
 	ackMu      sync.Mutex // Held while an acknowledgement is made and sent, so that none overtakes a newer one.
 
-	mu           sync.Mutex
-	changed      chan struct{} // Signals the applier after each message.
-	needs        []viewNeed    // The entries that need a newer view than all entries before them, in log order.
-	highest      uint64        // The highest view revision that a received entry needs.
-	epoch        uint64        // The primary's epoch, or 0 if the primary doesn't track an in-sync set.
-	leaseGranted atomic.Int64  // The timestamp of the primary's last lease request that this node granted.
-	syncs        chan struct{} // Signals that the primary waits for an fsync of this node's log.
-	sourceCommit uint64        // The highest commit index that the primary has sent.
+	epoch   uint64        // The primary's epoch, or 0 if the primary doesn't track an in-sync set.
+	changed chan struct{} // Signals the applier after each message.
+	syncs   chan struct{} // Signals that the primary waits for an fsync of this node's log.
+	// leaseGranted is the timestamp of the primary's last lease request that this node granted. It is a reading of the
+	// primary's clock, which this node only echoes in its acknowledgements. It is set after the grant is recorded in
+	// the voteStore, so this node knows of every lease that the primary relies on.
+	leaseGranted atomic.Int64
+
+	mu sync.Mutex // Guards the fields up to barriers.
+	// needs lists the received entries that need a newer view than all entries before them in this stream, in log
+	// order. Their revisions therefore ascend, and the applier only has to look at the first element. It stops before
+	// that entry until this node has the view, and then removes the element.
+	needs        []viewNeed
+	highest      uint64 // The highest view revision that a received entry needs.
+	sourceCommit uint64 // The highest commit index that the primary has sent.
 	// The primary's pending request for a checksum. Applying pauses at its index until a snapshot is taken.
 	comparison *atollpb.Comparison
 	barriers   readbarrier.Indexes // The read barriers that have been received, and are not in force yet.
@@ -44,6 +51,7 @@ type receiver struct {
 	reachedMS atomic.Int64 // The copy of logTimeMS for acknowledgements.
 }
 
+// viewNeed says that the entry at index may be applied only once the node's view has reached revision.
 type viewNeed struct{ index, revision uint64 }
 
 // receive runs a receiver and its goroutines until the stream ends.
@@ -91,7 +99,7 @@ func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, strea
 // receiveMessages handles the primary's messages until the stream ends. It never waits for entries to be applied,
 // because an entry may need a view that comes later in the stream.
 func (in *receiver) receiveMessages(cancel context.CancelFunc) error {
-	var u recordDecoder
+	var decoder recordDecoder
 	var views tenant.Assembler
 	scale := in.f.m.cfg.TimeoutScale
 	silence := time.AfterFunc(scale.Scale(silenceMax), cancel)
@@ -107,25 +115,25 @@ func (in *receiver) receiveMessages(cancel context.CancelFunc) error {
 		quiet.Reset(scale.Scale(silentAfter))
 		in.f.m.silent.Store(nil)
 		in.f.m.updateStatus(func(s *Status) { s.Heard = in.f.m.cfg.Now() })
-		switch k := msg.GetKind().(type) {
+		switch kind := msg.GetKind().(type) {
 		case *atollpb.SourceMessage_Log:
-			err = u.feed(k.Log.GetData(), in.appendAndTrackRevision)
+			err = decoder.feed(kind.Log.GetData(), in.appendAndTrackRevision)
 			in.markReached()
-			in.advanceCommit(k.Log.GetCommitIndex())
-			in.grantLease(k.Log.GetAsked())
-			if k.Log.GetSync() {
+			in.advanceCommit(kind.Log.GetCommitIndex())
+			in.grantLease(kind.Log.GetAsked())
+			if kind.Log.GetSync() {
 				notify(in.syncs)
 			}
 		case *atollpb.SourceMessage_Heartbeat:
-			if in.store == in.f.m.current.Load() && in.store.Log().State().Last >= k.Heartbeat.GetLastIndex() {
+			if in.store == in.f.m.current.Load() && in.store.Log().State().Last >= kind.Heartbeat.GetLastIndex() {
 				in.f.m.updateStatus(func(s *Status) { s.CaughtUp = s.Heard })
 			}
-			in.f.m.recordReplicaList(k.Heartbeat.GetRoster())
-			in.receiveProgress(k.Heartbeat)
-			in.receiveBarriers(k.Heartbeat.GetBarriers())
-			in.handleComparison(k.Heartbeat)
-			in.grantLease(k.Heartbeat.GetAsked())
-			in.advanceCommit(k.Heartbeat.GetCommitIndex())
+			in.f.m.recordReplicaList(kind.Heartbeat.GetRoster())
+			in.receiveProgress(kind.Heartbeat)
+			in.receiveBarriers(kind.Heartbeat.GetBarriers())
+			in.handleComparison(kind.Heartbeat)
+			in.grantLease(kind.Heartbeat.GetAsked())
+			in.advanceCommit(kind.Heartbeat.GetCommitIndex())
 			if in.store.FirstCorruption() != nil && in.store == in.f.m.current.Load() {
 				return errAgain // The next stream replaces the damaged store by a full sync.
 			}
@@ -133,9 +141,9 @@ func (in *receiver) receiveMessages(cancel context.CancelFunc) error {
 				return errAgain // The cluster's format version has been raised.
 			}
 		case *atollpb.SourceMessage_View:
-			err = in.f.m.installView(&views, k.View)
+			err = in.f.m.installView(&views, kind.View)
 		default:
-			err = fmt.Errorf("%w: unexpected message %T", errWire, k)
+			err = fmt.Errorf("%w: unexpected message %T", errWire, kind)
 		}
 		if err != nil {
 			return err
@@ -177,7 +185,8 @@ func (in *receiver) appendAndTrackRevision(rec []byte) error {
 	if !replog.BodyWhole(body) {
 		return fmt.Errorf("%w: an entry has an invalid size of %d bytes", errWire, len(body))
 	}
-	switch err := in.append(rec); {
+	err := in.append(rec)
+	switch {
 	case err == nil:
 	case errors.Is(err, errFenced):
 		return err
@@ -263,18 +272,18 @@ func (in *receiver) advanceCommit(commit uint64) {
 }
 
 // applyLimit returns the highest index that may be applied: the entries up to it are committed, are in this node's log, and
-// need no newer view than this node has. wait is the view revision that blocks the next entry, or 0.
-func (in *receiver) applyLimit() (index, wait uint64) {
+// need no newer view than this node has. neededRevision is the view revision that blocks the next entry, or 0.
+func (in *receiver) applyLimit() (index, neededRevision uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	st := in.store.Log().State()
-	index = st.Committed
+	log := in.store.Log().State()
+	index = log.Committed
 	// During a full sync, the checkpoint may contain rows of all entries up to ToIndex, so apply those entries even if
 	// they are uncommitted. No client reads the downloaded store yet.
 	if staged := in.f.staged; staged != nil && staged.store == in.store {
 		index = max(index, staged.header.GetToIndex())
 	}
-	index = min(index, st.Last)
+	index = min(index, log.Last)
 	if in.comparison != nil {
 		index = min(index, in.comparison.GetIndex())
 	}
@@ -291,7 +300,7 @@ func (in *receiver) applyLimit() (index, wait uint64) {
 // apply applies the entries in order, each only after this node's view has reached the entry's minimum revision
 // (guarantee P1). During a full sync, it also switches the node to the downloaded store once that store has caught up.
 func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
-	r, err := in.store.Log().NewReader(in.store.Applied().Index + 1)
+	reader, err := in.store.Log().NewReader(in.store.Applied().Index + 1)
 	if err != nil {
 		return localError(err)
 	}
@@ -301,11 +310,13 @@ func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
 			in.f.m.barriers.Lift(in.store.Applied().Index)
 		}
 		in.snapshotIfRequested()
-		index, wait := in.applyLimit()
+		index, neededRevision := in.applyLimit()
 		if index > in.store.Applied().Index {
-			if err := in.store.ApplyTo(ctx, r, index); errors.Is(err, store.ErrDiskFull) {
+			err := in.store.ApplyTo(ctx, reader, index)
+			if errors.Is(err, store.ErrDiskFull) {
 				return err // Not fatal: the next stream retries.
-			} else if err != nil {
+			}
+			if err != nil {
 				return localError(err)
 			}
 			if index == in.store.Log().State().Last { // Otherwise another message will follow, and is acknowledged anyway.
@@ -319,7 +330,7 @@ func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
 		if err := in.f.installStaged(ctx, committed); err != nil {
 			return err
 		}
-		if wait == 0 {
+		if neededRevision == 0 {
 			viewChanged = nil
 		}
 		select {
@@ -354,22 +365,22 @@ func (in *receiver) acknowledgeChanges(ctx context.Context, acks <-chan struct{}
 func (in *receiver) acknowledge() error {
 	in.ackMu.Lock()
 	defer in.ackMu.Unlock()
-	st := in.store.Log().State()
-	a := &atollpb.SinkAck{Asked: in.leaseGranted.Load(), WrittenIndex: st.Last, SyncedIndex: st.SyncedIndex, AppliedIndex: in.store.Applied().Index}
+	log := in.store.Log().State()
+	ack := &atollpb.SinkAck{Asked: in.leaseGranted.Load(), WrittenIndex: log.Last, SyncedIndex: log.SyncedIndex, AppliedIndex: in.store.Applied().Index}
 	// Entries of an unfinished full sync don't count for commits, because a restart may discard them.
-	a.Staged = in.store != in.f.m.current.Load()
-	if !a.Staged {
-		if st.Last >= in.primaryEnd {
+	ack.Staged = in.store != in.f.m.current.Load()
+	if !ack.Staged {
+		if log.Last >= in.primaryEnd {
 			in.f.m.votes.recordCaughtUp(in.epoch)
 		}
-		a.Epoch = in.epoch
-		a.Barriers = in.confirmBarriers()
+		ack.Epoch = in.epoch
+		ack.Barriers = in.confirmBarriers()
 	}
-	a.Loading = in.f.m.Store() == nil || in.f.m.BlockedReason() != nil
-	a.ReachedMs = in.reachedMS.Load()
-	a.Stopping = in.f.m.isStopping()
-	a.ViewRevision = in.f.m.cfg.Views.Revision()
-	err := in.stream.Send(&atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Ack{Ack: a}})
+	ack.Loading = in.f.m.Store() == nil || in.f.m.BlockedReason() != nil
+	ack.ReachedMs = in.reachedMS.Load()
+	ack.Stopping = in.f.m.isStopping()
+	ack.ViewRevision = in.f.m.cfg.Views.Revision()
+	err := in.stream.Send(&atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Ack{Ack: ack}})
 	if err != nil && !errors.Is(err, io.EOF) { // After io.EOF, Recv returns the primary's last messages, and then the reason.
 		return fmt.Errorf("acknowledge: %w", err)
 	}

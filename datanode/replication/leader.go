@@ -2,7 +2,6 @@ package replication
 
 import (
 	"context"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -37,39 +36,63 @@ type leaderState struct {
 	store *store.Store
 	self  group.Member
 	epoch uint64
-	clock func() time.Duration
-	began time.Duration
+	clock func() time.Duration // The monotonic clock of all times in this struct. It is never 0.
+	began time.Duration        // When this leaderState was created.
 	stop  context.CancelFunc
-	// unconfirmed means that the epoch was resumed from a stored view in which this node was alone, and which may be outdated.
+	// unconfirmed means that the epoch was resumed from a stored view in which this node was alone. That view may be
+	// outdated, and the disk may be an older copy. Such a primary accepts no followers, and requests an election once
+	// the record lists another node. The field is set before the leaderState is published.
 	unconfirmed bool
 	resign      chan struct{} // Signals resignOnRequest.
 	resigned    chan struct{} // Closed once resignOnRequest has stopped the writes, or the term has ended otherwise.
 
+	// mu guards the fields up to changed. It is also held while the state is written to disk (see persist).
 	mu sync.Mutex
-	p  group.Primary
+	// protocol is the protocol's state. If a change of it affects what a restarted process must know, it is persisted first
+	// and assigned afterwards. A change that affects replies must be followed by recomputeCommitIndex, because replies
+	// only read the copies below.
+	protocol group.Primary
 	// The time of each member's last acknowledgement, or of the first check if there was none.
-	lastAck        map[group.Member]time.Duration
-	pendingDurable []uint64 // Indexes of `durable` entries that some member has yet to fsync, ascending.
-	lastDurable    uint64   // Index of the last `durable` entry.
+	lastAck map[group.Member]time.Duration
+	// pendingDurable has the indexes of the `durable` entries that some member has yet to fsync, ascending. The commit
+	// index stops before the first of them, even if later entries are written everywhere. Appending adds an index
+	// before its entry is in the log, and recomputeCommitIndex removes it.
+	pendingDurable []uint64
+	lastDurable    uint64 // Index of the last `durable` entry.
 	lag            lag.Tracker
-	ended          atomic.Bool      // Set under mu.
-	revoked        bool             // The lease no longer counts.
-	changed        broadcast.Signal // Wakes the waiting replies.
+	// ended is set, under mu, when this node stops leading the epoch. Replies then no longer wait: those that may not
+	// be sent yet fail with store.ErrMaybe.
+	ended atomic.Bool
+	// revoked means that the lease no longer counts, although it has not expired. endAfterDrain sets it if the disk is
+	// so slow that a failover goes on without this node.
+	revoked bool
+	changed broadcast.Signal // Wakes the waiting replies.
 
-	// Copies of the state in p, for reading without the lock. opensAt is when this primary may begin to answer, and
-	// leaseEnd is when its lease expires. Both are readings of clock.
-	opensAt, leaseEnd atomic.Int64
-	grantedUntil      atomic.Int64  // Like leaseEnd, but not 0 while the primary holds its replies back.
-	written, synced   atomic.Uint64 // The highest indexes that all awaited replicas have written and fsynced.
+	// The following fields are copies of the state in protocol. Every reply reads some of them, so they are atomic and are
+	// read without mu. They are written under mu, mostly by recomputeCommitIndex.
+
+	opensAt atomic.Int64 // When this primary may begin to answer.
+	// leaseEnd is when reads and asynchronous writes may no longer be answered. That is normally the end of the lease.
+	// It is 0 once the lease is revoked, and while persist holds the replies back.
+	leaseEnd     atomic.Int64
+	grantedUntil atomic.Int64 // The end of the lease, even while leaseEnd is 0.
+	// written and synced are the highest indexes that all awaited replicas have written and fsynced. They leave out
+	// this node's own log, which the store checks itself. With no replica to wait for they are math.MaxUint64, so a new
+	// entry is committed without any update here. They can fall when the primary begins to wait for another replica.
+	written, synced atomic.Uint64
 	// The in-sync set is below its minimum size, so `replicated` and `durable` writes aren't acknowledged.
 	tooFew        atomic.Bool
-	acceptsWrites atomic.Bool
+	acceptsWrites atomic.Bool // At least min_insync members respond, so it is worth executing such writes.
 	needsSync     atomic.Bool // A reply, or the addition of a member, waits for the replicas' fsync.
-	progress      leaderProgress
+
+	progress leaderProgress
 }
 
 func newLeaderState(m *Member, s *store.Store, p group.Primary) *leaderState {
-	r := &leaderState{m: m, store: s, self: p.Self, epoch: p.Epoch, stop: func() {}, clock: m.votes.clock, began: m.votes.clock(), p: p, lastAck: make(map[group.Member]time.Duration)}
+	r := &leaderState{
+		m: m, store: s, self: p.Self, epoch: p.Epoch, stop: func() {}, clock: m.votes.clock, began: m.votes.clock(),
+		protocol: p, lastAck: make(map[group.Member]time.Duration),
+	}
 	r.resign = make(chan struct{}, 1)
 	r.resigned = make(chan struct{})
 	r.lag.Scale = m.cfg.TimeoutScale
@@ -79,35 +102,35 @@ func newLeaderState(m *Member, s *store.Store, p group.Primary) *leaderState {
 	return r
 }
 
-// recomputeCommitIndex derives the commit index and the atomic fields from r.p, and wakes the waiting replies. The caller holds
+// recomputeCommitIndex derives the commit index and the atomic fields from r.protocol, and wakes the waiting replies. The caller holds
 // r.mu.
 func (r *leaderState) recomputeCommitIndex() {
 	log := r.store.Log().State()
-	r.p = r.p.RecordLocalWrite(log.Last, log.SyncedIndex)
-	written, synced := r.p.ReplicatedIndexes()
-	i, _ := slices.BinarySearch(r.pendingDurable, synced+1)
-	r.pendingDurable = append(r.pendingDurable[:0], r.pendingDurable[i:]...)
-	first := uint64(0)
+	r.protocol = r.protocol.RecordLocalWrite(log.Last, log.SyncedIndex)
+	written, synced := r.protocol.ReplicatedIndexes()
+	fsynced, _ := slices.BinarySearch(r.pendingDurable, synced+1)
+	r.pendingDurable = append(r.pendingDurable[:0], r.pendingDurable[fsynced:]...)
+	firstDurable := uint64(0) // The first `durable` entry that isn't fsynced everywhere, or 0.
 	switch {
-	case synced < r.p.Began: // Any entry from before this leaderState began may be `durable`.
-		first = synced + 1
+	case synced < r.protocol.Began: // Any entry from before this leaderState began may be `durable`.
+		firstDurable = synced + 1
 	case len(r.pendingDurable) > 0:
-		first = r.pendingDurable[0]
+		firstDurable = r.pendingDurable[0]
 	}
-	r.store.Log().Commit(min(log.Last, group.Commits(written, synced, first)))
+	r.store.Log().Commit(min(log.Last, group.Commits(written, synced, firstDurable)))
 
-	written, synced = r.p.ReplicaOnlyIndexes()
+	written, synced = r.protocol.ReplicaOnlyIndexes()
 	r.written.Store(written)
 	r.synced.Store(synced)
-	r.tooFew.Store(len(r.p.Known.InSync) < r.p.Known.MinInSync)
-	r.acceptsWrites.Store(r.p.HasWriteQuorum())
-	r.needsSync.Store(len(r.pendingDurable) > 0 || len(r.p.Asked) > 0)
-	r.opensAt.Store(int64(r.p.Opens))
-	r.grantedUntil.Store(int64(r.p.LeaseEnd()))
+	r.tooFew.Store(len(r.protocol.Known.InSync) < r.protocol.Known.MinInSync)
+	r.acceptsWrites.Store(r.protocol.HasWriteQuorum())
+	r.needsSync.Store(len(r.pendingDurable) > 0 || len(r.protocol.Asked) > 0)
+	r.opensAt.Store(int64(r.protocol.Opens))
+	r.grantedUntil.Store(int64(r.protocol.LeaseEnd()))
 	if r.revoked {
 		r.leaseEnd.Store(0)
 	} else {
-		r.leaseEnd.Store(int64(r.p.LeaseEnd()))
+		r.leaseEnd.Store(int64(r.protocol.LeaseEnd()))
 	}
 	r.changed.Wake()
 }
@@ -115,7 +138,12 @@ func (r *leaderState) recomputeCommitIndex() {
 // Takes implements store.CommitWaiter. now reports whether enough replicas respond to acknowledge a replicated write.
 // soon reports whether this primary is so new that its replicas may still be about to connect.
 func (r *leaderState) Takes() (now, soon bool) {
-	return r.acceptsWrites.Load(), !r.tooFew.Load() && r.clock() < max(r.began, time.Duration(r.opensAt.Load()))+r.m.cfg.TimeoutScale.Scale(connectWaitMax)
+	now = r.acceptsWrites.Load()
+	if r.tooFew.Load() {
+		return now, false
+	}
+	servingFrom := max(r.began, time.Duration(r.opensAt.Load()))
+	return now, r.clock() < servingFrom+r.m.cfg.TimeoutScale.Scale(connectWaitMax)
 }
 
 // Appending implements store.CommitWaiter. It records that the entry at index is `durable`, so the replicas must fsync
@@ -134,11 +162,13 @@ func (r *leaderState) Appending(index uint64) {
 // will be one of the replicas that must acknowledge the entry, and that replica stops acknowledging this epoch before
 // it takes over.
 func (r *leaderState) Kept(index uint64, d store.Durability) bool {
-	now, level, seen := int64(r.clock()), d&^store.Seen, d&store.Seen != 0
+	now := int64(r.clock())
+	level := d &^ store.Seen
+	isRead := d&store.Seen != 0
 	switch {
 	case now < r.opensAt.Load():
 		return false
-	case seen || level < store.Replicated:
+	case isRead || level < store.Replicated:
 		if now >= r.leaseEnd.Load() {
 			return false
 		}
@@ -163,11 +193,12 @@ func (r *leaderState) Keep(index uint64, d store.Durability) error {
 	if d&^store.Seen >= store.Replicated {
 		r.noteAwaited()
 	}
-	over := time.NewTimer(r.m.cfg.TimeoutScale.Scale(commitWaitMax))
-	defer over.Stop()
+	timeout := time.NewTimer(r.m.cfg.TimeoutScale.Scale(commitWaitMax))
+	defer timeout.Stop()
 	for {
 		r.mu.Lock()
-		changed, ended := r.changed.Next(), r.ended.Load()
+		changed := r.changed.Next() // Taken before the check below, so that no change is missed.
+		ended := r.ended.Load()
 		r.mu.Unlock()
 		switch {
 		case r.Kept(index, d):
@@ -177,7 +208,7 @@ func (r *leaderState) Keep(index uint64, d store.Durability) error {
 		}
 		select {
 		case <-changed:
-		case <-over.C:
+		case <-timeout.C:
 			return store.ErrMaybe
 		}
 	}
@@ -191,14 +222,14 @@ func (r *leaderState) noteAwaited() {
 
 // recordAck records a follower's acknowledgement, unless it belongs to another epoch. advanced reports whether all awaited
 // replicas have written more of the log than before.
-func (r *leaderState) recordAck(m group.Member, a *atollpb.SinkAck) (advanced bool) {
-	if a.GetEpoch() != r.epoch || m == (group.Member{}) {
+func (r *leaderState) recordAck(member group.Member, ack *atollpb.SinkAck) (advanced bool) {
+	if ack.GetEpoch() != r.epoch || member == (group.Member{}) {
 		return false
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.lastAck[m] = r.clock()
-	r.p = r.p.RecordAck(m, a.GetWrittenIndex(), a.GetSyncedIndex(), time.Duration(a.GetAsked()))
+	r.lastAck[member] = r.clock()
+	r.protocol = r.protocol.RecordAck(member, ack.GetWrittenIndex(), ack.GetSyncedIndex(), time.Duration(ack.GetAsked()))
 	before := r.written.Load()
 	r.recomputeCommitIndex()
 	return r.written.Load() > before
@@ -208,14 +239,14 @@ func (r *leaderState) recordAck(m group.Member, a *atollpb.SinkAck) (advanced bo
 func (r *leaderState) updateRecord(record group.Record) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next := r.p.UpdateRecord(record)
-	if next.Known.Revision == r.p.Known.Revision {
+	next := r.protocol.UpdateRecord(record)
+	if next.Known.Revision == r.protocol.Known.Revision {
 		return nil
 	}
 	if err := r.persist(next); err != nil {
 		return err
 	}
-	r.p = next
+	r.protocol = next
 	r.recomputeCommitIndex()
 	return nil
 }
@@ -232,157 +263,6 @@ func (r *leaderState) end() {
 
 // hasEnded reports whether end has been called.
 func (r *leaderState) hasEnded() bool { return r.ended.Load() }
-
-// run renews the lease and requests changes of the in-sync set from the metadata service, until ctx ends.
-func (r *leaderState) run(ctx context.Context) {
-	var calls sync.WaitGroup
-	defer calls.Wait()
-	asking, leasing := make(chan struct{}, 1), make(chan struct{}, 1)
-	interval := leaderTick
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	leased := time.Duration(math.MinInt64)
-	for {
-		if err := r.markSilentReplicas(); err != nil {
-			r.m.cfg.Logger.Error("can't persist the primary's state", "err", err)
-		}
-		r.trackProgress(interval)
-		now := r.clock()
-		r.mu.Lock()
-		every := max(leaderTick, r.p.Known.TargetFailoverAfter()/6)
-		known := r.p.Known.Revision
-		next := leaderTick
-		if len(r.p.Peers) == 0 && len(r.p.Known.InSync) <= 1 { // Without replicas to watch, only the lease needs the ticks.
-			next = max(leaderTick, min(every/2, soleLeaderTick))
-		}
-		r.mu.Unlock()
-		if next != interval {
-			interval = next
-			tick.Reset(interval)
-		}
-		if now >= leased+every || leased < 0 {
-			select {
-			case leasing <- struct{}{}:
-				leased = now
-				calls.Go(func() {
-					defer func() { <-leasing }()
-					r.renewLease(ctx, known)
-				})
-			default: // The previous lease request is still in flight.
-			}
-		}
-		select {
-		case asking <- struct{}{}:
-			if change, ok := r.nextInSyncChange(); ok {
-				calls.Go(func() {
-					defer func() { <-asking }()
-					r.requestInSyncChange(ctx, change)
-				})
-			} else {
-				<-asking
-			}
-		default:
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-	}
-}
-
-// markSilentReplicas marks the replicas that have been silent for silentAfter. Once the previous primary's lease has expired,
-// it also persists that fact, so that a restarted process need not wait out the lease again.
-func (r *leaderState) markSilentReplicas() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	now := r.clock()
-	miss := func(m group.Member) {
-		last, known := r.lastAck[m]
-		if !known {
-			r.lastAck[m] = now
-		} else if now-last > r.m.cfg.TimeoutScale.Scale(silentAfter) {
-			r.p = r.p.MarkUnresponsive(m)
-		}
-	}
-	for _, m := range r.p.Known.InSync {
-		if m != r.self {
-			miss(m)
-		}
-	}
-	for _, peer := range r.p.Peers {
-		miss(peer.Member)
-	}
-	next := r.p.NoteEarlierLeasesExpired(now)
-	if next.Settled != r.p.Settled {
-		if err := r.persist(next); err != nil {
-			return err
-		}
-	}
-	r.p = next
-	r.recomputeCommitIndex()
-	return nil
-}
-
-// nextInSyncChange returns the next change of the in-sync set to request, if there is one. It first persists the pending
-// additions, so that a restarted primary still waits for those members.
-func (r *leaderState) nextInSyncChange() (group.Change, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	next, change, ask := r.p.NextInSyncChange()
-	if !slices.Equal(next.Asked, r.p.Asked) {
-		if err := r.persist(next); err != nil {
-			r.m.cfg.Logger.Error("can't persist the primary's state", "err", err)
-			return change, false
-		}
-	}
-	r.p = next
-	r.recomputeCommitIndex()
-	return change, ask && !r.ended.Load()
-}
-
-func (r *leaderState) renewLease(ctx context.Context, known uint64) {
-	ctx, cancel := context.WithTimeout(ctx, r.m.cfg.TimeoutScale.Scale(metadataTimeout))
-	defer cancel()
-	asked := r.clock()
-	confirmed, err := r.m.cfg.Lease(ctx, &atollpb.LeaseRequest{GroupId: r.m.GroupID(), Primary: r.self.Proto(), Epoch: r.epoch, RecordRevision: known})
-	if err != nil || !confirmed {
-		return // The replicas can also grant the lease, so this is no failure.
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.p = r.p.RenewLease(asked)
-	r.recomputeCommitIndex()
-}
-
-func (r *leaderState) requestInSyncChange(ctx context.Context, c group.Change) {
-	ctx, cancel := context.WithTimeout(ctx, r.m.cfg.TimeoutScale.Scale(metadataTimeout))
-	defer cancel()
-	kind := atollpb.GroupChangeKind_GROUP_CHANGE_KIND_ADD
-	if c.Kind == group.Remove {
-		kind = atollpb.GroupChangeKind_GROUP_CHANGE_KIND_REMOVE
-	}
-	reply, err := r.m.cfg.ChangeGroup(ctx, &atollpb.ChangeGroupRequest{
-		GroupId: r.m.GroupID(), Primary: r.self.Proto(), Epoch: r.epoch, Kind: kind, RecordRevision: c.Revision, Member: c.Member.Proto(),
-	})
-	switch {
-	case err != nil:
-		r.m.cfg.Logger.Debug("the in-sync set can't be changed yet", "node_id", c.Member.Node, "change", kind.String(), "err", err)
-	case reply.GetRefused() != "":
-		r.m.cfg.Logger.Debug("the in-sync set stays as it is", "node_id", c.Member.Node, "change", kind.String(), "reason", reply.GetRefused())
-	default:
-		r.m.cfg.Logger.Info("changed the in-sync set", "node_id", c.Member.Node, "change", kind.String(), "revision", reply.GetRevision())
-		// Wait for the view with the new in-sync set, or the next tick would request the same change.
-		v, err := r.m.cfg.Views.Wait(ctx, reply.GetRevision())
-		if err == nil && v != nil {
-			if record, ok := group.RecordOf(v.Group(r.m.GroupID())); ok {
-				if err := r.updateRecord(record); err != nil {
-					r.m.cfg.Logger.Error("can't persist the primary's state", "err", err)
-				}
-			}
-		}
-	}
-}
 
 // beginLeaseRequest returns the timestamp for a lease request to a follower, or 0 if this node isn't the primary.
 // needsSync reports whether the primary is waiting for followers to fsync. The call also brings the log's commit index up
@@ -419,5 +299,5 @@ func (m *Member) hasBegunServing(epoch uint64) bool {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.p.NoteEarlierLeasesExpired(r.clock()).Settled
+	return r.protocol.NoteEarlierLeasesExpired(r.clock()).Settled
 }

@@ -22,8 +22,11 @@ const (
 
 // leaderProgress publishes how well a primary's entries commit. It is read without leaderState.mu, which is held during disk writes.
 type leaderProgress struct {
-	awaitedAt     atomic.Int64 // When a reply last began to wait for the replicas, or 0.
-	excessBacklog atomic.Int64 // A duration. It is 0 unless writes must be slowed down.
+	awaitedAt atomic.Int64 // When a reply last began to wait for the replicas, or 0.
+	// excessBacklog is by how much the replicas' backlog is too long, as a time.Duration. Guaranteed writes queue
+	// behind the other writes in the one log, so WriteDelay slows those down in proportion. It is 0 unless a guaranteed
+	// reply has waited within throttleWithin.
+	excessBacklog atomic.Int64
 	uncommitted   atomic.Pointer[uncommittedEntry]
 	trailing      atomic.Pointer[[]string] // The in-sync nodes that are more than trailingMax behind.
 }
@@ -39,15 +42,16 @@ func (r *leaderState) trackProgress(tick time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.recomputeCommitIndex()
-	r.p = r.lag.Advance(tick, r.p, max(r.lastDurable, r.p.Began))
+	r.protocol = r.lag.Advance(tick, r.protocol, max(r.lastDurable, r.protocol.Began))
 	if r.m.standbys.InUse() {
-		r.p = r.lag.AdmitDistant(r.p)
+		r.protocol = r.lag.AdmitDistant(r.protocol)
 		r.recomputeCommitIndex()
 	}
 
 	var excess time.Duration
 	awaitedAt := time.Duration(r.progress.awaitedAt.Load())
-	if awaitedAt != 0 && r.clock()-awaitedAt < throttleWithin && r.p.HasWriteQuorum() {
+	recentlyAwaited := awaitedAt != 0 && r.clock()-awaitedAt < throttleWithin
+	if recentlyAwaited && r.protocol.HasWriteQuorum() {
 		excess = r.lag.ExcessBacklog()
 	}
 	r.progress.excessBacklog.Store(int64(excess))
@@ -60,8 +64,8 @@ func (r *leaderState) trackProgress(tick time.Duration) {
 	r.progress.uncommitted.Store(oldest)
 
 	var trailing []string
-	for _, peer := range r.p.Peers {
-		if r.lag.AgeAfter(peer.Written) > r.m.cfg.TimeoutScale.Scale(trailingMax) && slices.Contains(r.p.Known.InSync, peer.Member) {
+	for _, peer := range r.protocol.Peers {
+		if r.lag.AgeAfter(peer.Written) > r.m.cfg.TimeoutScale.Scale(trailingMax) && slices.Contains(r.protocol.Known.InSync, peer.Member) {
 			trailing = append(trailing, peer.Member.Node)
 		}
 	}
@@ -82,9 +86,9 @@ func (m *Member) trailingMembers() []string {
 
 // membersLacking returns the in-sync nodes that have not written an entry, or else those that have not fsynced it. The caller holds r.mu.
 func (r *leaderState) membersLacking(index uint64) []string {
-	peers := append([]group.Peer{{Member: r.self, Written: r.p.Last, Synced: r.p.Synced}}, r.p.Peers...)
+	peers := append([]group.Peer{{Member: r.self, Written: r.protocol.Last, Synced: r.protocol.Synced}}, r.protocol.Peers...)
 	var unwritten, unsynced []string
-	for _, m := range r.p.Known.InSync {
+	for _, m := range r.protocol.Known.InSync {
 		i := slices.IndexFunc(peers, func(peer group.Peer) bool { return peer.Member == m })
 		switch {
 		case i < 0 || peers[i].Written < index:
@@ -99,7 +103,7 @@ func (r *leaderState) membersLacking(index uint64) []string {
 	return unsynced
 }
 
-// forgive ends the probation of a replica that has restarted.
+// forgive forgets that a replica has lagged, because it has restarted. It may then rejoin the in-sync set without a probation.
 func (r *leaderState) forgive(node string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

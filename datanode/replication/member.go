@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/internal/recovery/generation"
 	"github.com/atolldb/atoll/datanode/internal/recovery/save"
@@ -21,71 +19,9 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/base/retry"
-	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/outage"
-	"github.com/cockroachdb/pebble/v2/vfs"
-	"google.golang.org/grpc"
 )
-
-// Config configures a Member. Every field except Lost, Joined, DirectConn, Replicated, TimeoutScale, and one of GroupID and
-// JoinedGroup must be set.
-type Config struct {
-	FS          vfs.FS
-	Dir         string        // The data directory, with generations/, checkpoints/, saves/ and CURRENT.
-	GroupID     uint32        // The id of this node's replication group, if JoinedGroup is nil.
-	JoinedGroup func() uint32 // Returns the id of this node's group, which is known once the node has joined.
-	NodeID      string
-	Incarnation string
-	ClusterAddr string        // The address that this node registers with the metadata service.
-	ClusterID   func() string // Returns "" until the node has joined a cluster.
-	// BootID identifies the machine's current boot and the data directory. While it is unchanged, even writes that were
-	// not fsynced are intact.
-	BootID  string
-	HadData bool // Whether NoteData was ever called. If so, a missing store is damage and not a first start.
-	Views   *tenant.Views
-	Options func(dir string) store.Options
-	// Peers returns the group and its nodes, as this node received them when it joined. The result is used until the
-	// node has a view that is at least as new.
-	Peers func() Placement
-	// Joined is closed once this process has joined, and Peers returns the answer. Nil means that it has joined before Run.
-	Joined <-chan struct{}
-	// NoteData durably records that the node has a store. It is called before the store is served.
-	NoteData func() error
-	// BeginEpoch asks the metadata service for a new epoch.
-	BeginEpoch func(ctx context.Context, r *atollpb.BeginEpochRequest) error
-	// Lease asks the metadata service to renew the primary's lease, and ChangeGroup asks it to change the in-sync set.
-	// Both fill in the request's cluster id.
-	Lease       func(ctx context.Context, r *atollpb.LeaseRequest) (confirmed bool, err error)
-	ChangeGroup func(ctx context.Context, r *atollpb.ChangeGroupRequest) (*atollpb.ChangeGroupResponse, error)
-	// Conn returns a shared connection to a cluster address. The Member doesn't close it.
-	Conn func(address string) (grpc.ClientConnInterface, error)
-	// DirectConn returns a client that gives each stream a connection of its own. The log uses it from format version 6 on.
-	DirectConn func(address string) grpc.ClientConnInterface
-	// Replicated is called when a replica's acknowledgement may have ended the wait of `replicated` replies. It reports whether
-	// any reply was waiting, and must not block.
-	Replicated func() (awaited bool)
-	// SentinelAddr is the address of this node's Sentinel port for clients, or "" if it has none.
-	SentinelAddr string
-	// BytesPerSecond limits the rate at which each snapshot is sent; 0 means no limit.
-	BytesPerSecond int64
-	// SnapshotIdle is how long an unused checkpoint is kept, so that a follower can resume its download.
-	SnapshotIdle time.Duration
-	// ComparePerSecond is how many bytes of rows the primary and its replicas compare per second; 0 turns comparison
-	// off.
-	ComparePerSecond int64
-	// SavesKept is the number of requested saves to retain. The oldest is removed once a new one is complete.
-	SavesKept int
-	// AutoSavesEvery is the interval between scheduled saves; 0 turns them off. AutoSavesKept is the number to retain.
-	AutoSavesEvery time.Duration
-	AutoSavesKept  int
-	// If nil, writes that a failover has lost are preserved only as a snapshot of all data, and not key by key.
-	Lost *lost.Values
-	// TimeoutScale multiplies the timeouts after which the member gives up on a slow peer.
-	TimeoutScale rpc.TimeoutScale
-	Now          func() time.Time
-	Logger       *slog.Logger
-}
 
 // Placement describes a replication group and its nodes.
 type Placement struct {
@@ -101,29 +37,50 @@ type Member struct {
 	cfg  Config
 	disk generation.Dir
 
+	// current is the store that the node serves, or nil if it has none yet. A full sync replaces it, and so does the
+	// reopening that drops a demoted primary's uncommitted writes.
 	current atomic.Pointer[store.Store]
 	number  uint64 // The number of the current store's directory. Only Run's goroutine and the follower use it.
+
+	// blocked points to the reason why the node's role keeps it from serving its data, or is nil. Clients then get
+	// LOADING. Run's goroutine and the follower write it, and BlockedReason reads it without a lock.
+	//
+	// A reason is identified by its address, never by its text. Code that may lift only one particular reason does so
+	// with CompareAndSwap, so that it can't lift another one that was set in the meantime.
 	blocked atomic.Pointer[string]
-	// uncommitted is set after a full sync, until its last entries are committed. It blocks the node whatever its role does to blocked.
+	// starting is the reason in blocked from Open until the primary or the view has settled this node's role, or the
+	// primary has proved unreachable.
+	starting   string
+	rolledBack string // The reason that blockIfRolledBack puts in blocked.
+	// roundBlock is the reason in blocked if it holds for only one round of Run, or nil. An expulsion, a halt and
+	// rolledBack are such reasons: they follow from the view, so each round decides them anew. A round that finds no
+	// expulsion or halt first puts starting in its place. Only Run's goroutine uses it.
+	roundBlock *string
+	// uncommitted is set after a full sync, until its last entries are committed. It also keeps the node from serving.
+	// It is apart from blocked, because a change of role must not lift it.
 	uncommitted atomic.Pointer[uncommittedSync]
-	// starting is the reason for not serving data until the primary or the view has settled this node's role. blocked can point to it,
-	// and it is recognized by its address.
-	starting     string
-	rolledBack   string     // The reason of blockIfRolledBack, which is also recognized by its address.
-	roundBlock   *string    // The reason in blocked, if each round of Run decides it anew. Only Run's goroutine uses it.
-	legacyNoted  legacyNote // The known content of legacyFile. Only Run's goroutine uses it.
-	purged       purgedView // Only Run's goroutine uses it.
-	unpurged     bool       // Whether the purge of a deleted namespace must be retried. Only Run's goroutine uses it.
-	wasFenced    bool       // Whether this process has paused for a promotion of its region. Only Run's goroutine uses it.
-	votes        voteStore
-	leader       atomic.Pointer[leaderState] // Nil unless this node is the primary of a group with an in-sync set.
-	roleMu       sync.Mutex                  // Held while a leaderState is being ended.
-	stopping     context.Context             // Canceled by announceStop when the process is about to shut down.
+
+	// Only Run's goroutine uses these four fields.
+	legacyNoted legacyNote // The known content of legacyFile.
+	purged      purgedView
+	unpurged    bool // Whether the purge of a deleted namespace must be retried.
+	wasFenced   bool // Whether this process has paused for a promotion of its region.
+
+	votes voteStore
+	// leader is nil unless this node is the primary of a group with an in-sync set. becomePrimary sets it while the
+	// epoch can't be fenced, and stopLeading clears it.
+	//
+	// A leaderState that is found here may have ended. A primary that has fenced its own epoch keeps it until the
+	// record names a new epoch, because it still sends its log to the replicas.
+	leader atomic.Pointer[leaderState]
+	roleMu sync.Mutex // Held while a leaderState is being ended.
+
+	stopping     context.Context // Canceled by announceStop when the process is about to shut down.
 	announceStop context.CancelFunc
 	stopReserved atomic.Bool // The process may be stopped at any moment. Unlike stopping, this starts no switchover.
 	source       *source
 	pacing       pacing
-	follow       *follower
+	follow       *follower // Nil unless this node follows a primary. Only Run's goroutine uses it.
 	// The node id of a primary that is connected but has been silent for silentAfter, or nil.
 	silent atomic.Pointer[string]
 	// The primary and its connected replicas, as of the primary's last heartbeat.
@@ -259,11 +216,11 @@ func (m *Member) Open() error {
 	if err := m.standbyFile.Load(&m.standbys); err != nil {
 		m.cfg.Logger.Warn("the stored progress of the standbys is unusable, so an absent one may need a full sync", "err", err)
 	}
-	n, err := m.disk.Current()
+	number, err := m.disk.Current()
 	if err != nil {
 		return err
 	}
-	if n == 0 {
+	if number == 0 {
 		if m.cfg.HadData {
 			return fmt.Errorf("%w: %s is missing, though this node has held data", store.ErrDamage, m.disk.Path(generation.CurrentFile))
 		}
@@ -274,11 +231,11 @@ func (m *Member) Open() error {
 			return err
 		}
 	}
-	s, err := store.Open(m.cfg.Options(m.disk.StorePath(n)))
+	s, err := store.Open(m.cfg.Options(m.disk.StorePath(number)))
 	if err != nil {
 		return err
 	}
-	m.number = n
+	m.number = number
 	m.blocked.Store(&m.starting)
 	m.current.Store(s)
 	if err := errors.Join(m.loadUncommitted(s), m.legacyClearBootID(s), m.votes.open(&m.cfg, s.Log().State().Torn)); err != nil {
@@ -367,45 +324,21 @@ func (m *Member) Run(ctx context.Context) error {
 	}
 }
 
-// fatal reports whether err comes from this node's own files. The process must then exit, because continuing could do
-// more damage.
-func fatal(err error) bool {
-	return errors.Is(err, store.ErrDamage) || errors.Is(err, store.ErrFormat) || errors.Is(err, errLocal)
-}
-
-// errLocal marks an error of this node's own files. Such errors are fatal.
-var errLocal = errors.New("this node's data directory can't be used")
-
-// localError wraps an error of this node's own files in errLocal. It returns nil if err is nil.
-func localError(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("%w: %w", errLocal, err)
-}
-
-// spaceOrLocal wraps an error of this node's own files in errLocal, unless the disk is merely full. In that case the
-// node continues to serve its data, and the operation is retried. It returns nil if err is nil.
-func spaceOrLocal(err error) error {
-	if diskfile.IsNoSpace(err) {
-		return err
-	}
-	return localError(err)
-}
-
 // placement returns the newest known state of this node's group. The state comes from the view, unless the reply to the
 // node's join request was newer.
 func (m *Member) placement() Placement {
-	v, p := m.cfg.Views.Current(), m.cfg.Peers()
-	if v == nil || p.Group.GetModifiedRevision() > v.Revision() {
-		return p
+	view := m.cfg.Views.Current()
+	joined := m.cfg.Peers()
+	if view == nil || joined.Group.GetModifiedRevision() > view.Revision() {
+		return joined
 	}
-	return Placement{Group: v.Group(m.GroupID()), Nodes: slices.Collect(v.Nodes()), Revision: p.Revision}
+	return Placement{Group: view.Group(m.GroupID()), Nodes: slices.Collect(view.Nodes()), Revision: joined.Revision}
 }
 
 // newestGroup returns placement().Group, and allocates nothing.
 func (m *Member) newestGroup() *atollpb.Group {
-	v, joined := m.cfg.Views.Current(), m.cfg.Peers().Group
+	v := m.cfg.Views.Current()
+	joined := m.cfg.Peers().Group
 	if v == nil || joined.GetModifiedRevision() > v.Revision() {
 		return joined
 	}
@@ -424,43 +357,46 @@ func (p Placement) address(id string) string {
 // reconcileRole takes one step towards the role that the view gives this node.
 func (m *Member) reconcileRole(ctx context.Context) error {
 	frozen := m.cfg.Views.Frozen() // Read first, so that the view below is never the frozen one after its fence has ended.
-	p := m.placement()
-	v := m.cfg.Views.Current()
-	why := cmp.Or(m.expulsionReason(p, v), haltReason(p.Group))
+	placed := m.placement()
+	view := m.cfg.Views.Current()
+	why := cmp.Or(m.expulsionReason(placed, view), haltReason(placed.Group))
 	switch {
 	case why != "":
 		m.stopServing(why)
 		// This node may have even more committed entries than the witness that has halted the group.
-		if err := m.checkNotWitness(ctx, p.Group); !errors.Is(err, errWitness) {
+		if err := m.checkNotWitness(ctx, placed.Group); !errors.Is(err, errWitness) {
 			return err
 		}
 		return nil
-	case m.roundBlock != nil: // An expulsion or a halt has ended, or blockIfRolledBack must look again.
+	case m.roundBlock != nil: // An expulsion or a halt has ended, or blockIfRolledBack must decide anew.
 		m.blocked.CompareAndSwap(m.roundBlock, &m.starting)
 		m.roundBlock = nil
 	}
 	if frozen {
 		return m.pauseForPromotion()
 	}
-	if r, ok := m.groupRecord(p, v); ok {
-		return m.applyGroupRecord(ctx, p, r, v)
+	if record, ok := m.groupRecord(placed, view); ok {
+		return m.applyGroupRecord(ctx, placed, record, view)
 	}
+	// The group has no record, or this node is its primary and needs a newer view first.
+	isPrimary := placed.Group.GetPrimary() == m.cfg.NodeID
+	viewIsBehind := view == nil || view.Revision() < placed.Group.GetModifiedRevision()
 	switch {
-	case p.Group == nil || p.Group.GetPrimary() == "":
+	case placed.Group == nil || placed.Group.GetPrimary() == "":
 		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "the group has no primary yet")
 		return nil
-	case p.Group.GetPrimary() == m.cfg.NodeID && (v == nil || v.Revision() < p.Group.GetModifiedRevision()):
+	case isPrimary && viewIsBehind:
 		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "waiting for the metadata")
 		return nil
-	case p.Group.GetPrimary() == m.cfg.NodeID:
+	case isPrimary:
 		m.stopFollowing()
-		return m.legacyLead(ctx, p.Group, v)
+		return m.legacyLead(ctx, placed.Group, view)
 	}
 	if m.stepDown() {
-		m.cfg.Logger.Info("stopped being the primary", "primary", p.Group.GetPrimary(), "epoch", p.Group.GetEpoch())
+		m.cfg.Logger.Info("stopped being the primary", "primary", placed.Group.GetPrimary(), "epoch", placed.Group.GetEpoch())
 	}
 	m.updateStatus(func(s *Status) { s.Quiesced = 0 })
-	m.startFollowing(ctx, p.Group.GetPrimary())
+	m.startFollowing(ctx, placed.Group.GetPrimary())
 	return nil
 }
 
@@ -471,10 +407,10 @@ func (m *Member) expulsionReason(p Placement, v *tenant.View) string {
 	if p.Revision == 0 || v == nil || v.Revision() < p.Revision {
 		return ""
 	}
-	switch n := v.Node(m.cfg.NodeID); {
-	case n == nil:
+	switch node := v.Node(m.cfg.NodeID); {
+	case node == nil:
 		return "this node was removed from the cluster: restart it to join again"
-	case n.GetIncarnation() != m.cfg.Incarnation:
+	case node.GetIncarnation() != m.cfg.Incarnation:
 		return "a process with a different data directory has joined the cluster under this node's id: stop one of the two processes"
 	}
 	return ""
@@ -482,7 +418,7 @@ func (m *Member) expulsionReason(p Placement, v *tenant.View) string {
 
 // stopServing makes the node stop serving clients, following and leading.
 func (m *Member) stopServing(why string) {
-	if had := m.blocked.Swap(&why); had == nil || *had != why {
+	if previous := m.blocked.Swap(&why); previous == nil || *previous != why {
 		m.cfg.Logger.Error("stopped serving", "reason", why)
 	}
 	m.stopFollowing()

@@ -11,7 +11,8 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// This file keeps a disk from vouching for itself (guarantee P14). group.Process has the rules.
+// A node's disk may have been replaced by an older copy while the node was down, and nothing on the disk shows that. So
+// a new process doesn't trust its log until other nodes have confirmed it (guarantee P14). group.Process has the rules.
 
 // errWitness keeps a replica from discarding committed entries.
 var errWitness = errors.New("this node has committed writes that the primary lacks, because the disks of other nodes were rolled back: see atoll status")
@@ -133,7 +134,7 @@ func haltReason(g *atollpb.Group) string {
 // makes the metadata leader halt the group.
 func (m *Member) checkNotWitness(ctx context.Context, g *atollpb.Group) error {
 	s := m.current.Load()
-	r, ok := group.RecordOf(g)
+	record, ok := group.RecordOf(g)
 	if s == nil || !ok {
 		return nil
 	}
@@ -141,7 +142,7 @@ func (m *Member) checkNotWitness(ctx context.Context, g *atollpb.Group) error {
 	if predatesPromotion(own, g) {
 		return nil
 	}
-	shared, dropped := r.DroppedAfter(own)
+	shared, dropped := record.DroppedAfter(own)
 	if !dropped {
 		return nil
 	}
@@ -152,10 +153,10 @@ func (m *Member) checkNotWitness(ctx context.Context, g *atollpb.Group) error {
 	if committed <= shared {
 		return nil
 	}
-	if r.RebootEpoch > own.End().Epoch && m.lost.PowerCutExplains(ctx, s, shared, committed) {
+	if record.RebootEpoch > own.End().Epoch && m.lost.PowerCutExplains(ctx, s, shared, committed) {
 		return ctx.Err()
 	}
-	m.witnessOf.Store(&r.History)
+	m.witnessOf.Store(&record.History)
 	m.votes.changed.Wake()
 	return errWitness
 }

@@ -62,7 +62,7 @@ func (r *leaderState) endAfterDrain() {
 // persist writes the primary's state to disk. The caller holds r.mu, which also stops the log streams. So replies wait too, or a slow disk
 // would have the primary acknowledge writes that it doesn't send, until its lease ends and another node takes over.
 func (r *leaderState) persist(next group.Primary) error {
-	if r.p.Known.Failover == group.On && len(r.p.Known.InSync) > 1 {
+	if r.protocol.Known.Failover == group.On && len(r.protocol.Known.InSync) > 1 {
 		leaseEnd := r.leaseEnd.Swap(0)
 		defer r.leaseEnd.Store(leaseEnd)
 	}

@@ -18,47 +18,48 @@ import (
 
 // applyGroupRecord takes one step towards the role that the group's record gives this node. The record is the metadata
 // service's entry with the group's epoch, primary and in-sync set.
-func (m *Member) applyGroupRecord(ctx context.Context, p Placement, r group.Record, v *tenant.View) error {
+func (m *Member) applyGroupRecord(ctx context.Context, placed Placement, record group.Record, view *tenant.View) error {
 	self, vote, _, _ := m.votes.state()
-	if r.Primary != self {
+	if record.Primary != self {
 		m.stepDown()
-		if r.Primary.Node != self.Node {
-			m.startFollowing(ctx, r.Primary.Node)
+		if record.Primary.Node != self.Node {
+			m.startFollowing(ctx, record.Primary.Node)
 			return nil
 		}
 		m.stopFollowing() // The record names this node, but with an earlier boot or another data directory.
-		m.serveWithoutPrimary(r)
+		m.serveWithoutPrimary(record)
 		return nil
 	}
 	m.stopFollowing()
-	if now := m.leader.Load(); now != nil && now.epoch == r.Epoch {
-		if now.unconfirmed && len(r.Nodes) > 1 {
-			return m.requestElection(r)
+	if leader := m.leader.Load(); leader != nil && leader.epoch == record.Epoch {
+		if leader.unconfirmed && len(record.Nodes) > 1 {
+			return m.requestElection(record)
 		}
-		if !vote.AcceptsEpoch(r.Epoch) { // The epoch is fenced. The node only streams its remaining log.
+		if !vote.AcceptsEpoch(record.Epoch) { // The epoch is fenced. The node only streams its remaining log.
 			m.setState(atollpb.NodeState_NODE_STATE_SERVING, "another node is about to become the primary")
 			return nil
 		}
-		if err := now.updateRecord(r); err != nil {
+		if err := leader.updateRecord(record); err != nil {
 			return err
 		}
 		m.setState(atollpb.NodeState_NODE_STATE_SERVING, "")
-		m.purgeDeletedNamespaces(now.store, v)
+		m.purgeDeletedNamespaces(leader.store, view)
 		return nil
 	}
-	if !m.mayLead(r) {
-		return m.requestElection(r)
+	if !m.mayLead(record) {
+		return m.requestElection(record)
 	}
-	return m.becomePrimary(ctx, p.Group, r, v)
+	return m.becomePrimary(ctx, placed.Group, record, view)
 }
 
 const reasonNoPrimary = "the group is about to choose a primary"
 
 // serveWithoutPrimary serves the node's data, if it has any, as a replica that has no primary.
 //
-// One exception is in blockIfRolledBack. The other is a restarted node that is certain to lead again, because it is the only member of the
-// in-sync set. Its clients expect a primary's answers, so it goes on answering LOADING while its log has entries that aren't applied.
-// Those may be acknowledged writes.
+// There are two exceptions. The first is a disk that may be an older copy (see blockIfRolledBack). The second is a
+// restarted node that is certain to lead again, because it is the only member of the in-sync set. Its clients expect a
+// primary's answers, so it goes on answering LOADING while its log has entries that aren't applied. Those may be
+// acknowledged writes.
 func (m *Member) serveWithoutPrimary(r group.Record) {
 	if m.blockIfRolledBack(r) {
 		m.setState(atollpb.NodeState_NODE_STATE_LOADING, m.rolledBack)
@@ -66,7 +67,8 @@ func (m *Member) serveWithoutPrimary(r group.Record) {
 	}
 	s := m.current.Load()
 	loading := s == nil
-	if !loading && m.blocked.Load() == &m.starting && len(r.InSync) == 1 && r.InSync[0].Node == m.cfg.NodeID {
+	onlyInSync := len(r.InSync) == 1 && r.InSync[0].Node == m.cfg.NodeID
+	if !loading && m.blocked.Load() == &m.starting && onlyInSync {
 		log := s.Log().EpochSummary()
 		loading = log.History == r.History && s.Applied().Index < log.Last
 	}
@@ -80,10 +82,11 @@ func (m *Member) serveWithoutPrimary(r group.Record) {
 
 // becomePrimary makes this node the primary of the record's epoch. It begins the epoch, or resumes it if the log
 // already has it.
-func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Record, v *tenant.View) error {
-	if s := m.current.Load(); s != nil && m.isLegacyPrimaryOf(s, r) {
+func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, record group.Record, view *tenant.View) error {
+	current := m.current.Load()
+	if current != nil && m.isLegacyPrimaryOf(current, record) {
 		// The group has just been upgraded to automatic failover. Writes pause briefly, and the followers reconnect.
-		s.StopWrites(store.Quiesced)
+		current.StopWrites(store.Quiesced)
 		m.source.demote()
 	} else {
 		m.stepDown()
@@ -98,32 +101,32 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	}
 	log := s.Log().EpochSummary()
 	self, vote, given, _ := m.votes.state()
-	first := !hasEpoch(s, r.Epoch)
-	p, ok := group.Begin(self, r, log, s.Log().State().SyncedIndex, vote, note, given)
-	if ok && first && log.History == r.History && !r.BeginsAfter(log) {
-		m.cfg.Logger.Error("the end of this node's log has changed since the node was chosen as the primary", "epoch", r.Epoch, "start_index", epochStart(g), "last_index", log.Last)
-		ok = false
-		if err := m.votes.fence(r.Epoch); err != nil { // Fencing its own epoch makes the metadata service choose a primary again.
+	isNewEpoch := !hasEpoch(s, record.Epoch)
+	protocol, mayLead := group.Begin(self, record, log, s.Log().State().SyncedIndex, vote, note, given)
+	if mayLead && isNewEpoch && log.History == record.History && !record.BeginsAfter(log) {
+		m.cfg.Logger.Error("the end of this node's log has changed since the node was chosen as the primary", "epoch", record.Epoch, "start_index", epochStart(g), "last_index", log.Last)
+		mayLead = false
+		if err := m.votes.fence(record.Epoch); err != nil { // Fencing its own epoch makes the metadata service choose a primary again.
 			return err
 		}
 	}
-	if !ok {
-		m.serveWithoutPrimary(r)
+	if !mayLead {
+		m.serveWithoutPrimary(record)
 		return nil
 	}
 	if err := s.Log().LeadWithReplicas(); err != nil {
 		return prepareLogError(err)
 	}
-	unconfirmed := !first && len(r.Nodes) == 1 && !m.votes.sinceStart().Joined
+	unconfirmed := !isNewEpoch && len(record.Nodes) == 1 && !m.votes.sinceStart().Joined
 	if unconfirmed {
-		p = p.ResumeUnconfirmed(log, note)
+		protocol = protocol.ResumeUnconfirmed(log, note)
 	}
 	// Persist the primary's state first, because the next call overwrites the record of which primary this node
 	// followed.
-	if err := m.writeLeaderState(p.PersistentState()); err != nil {
+	if err := m.writeLeaderState(protocol.PersistentState()); err != nil {
 		return err
 	}
-	if err := m.votes.recordFollowing(r.Epoch, self); err != nil {
+	if err := m.votes.recordFollowing(record.Epoch, self); err != nil {
 		return err
 	}
 	// The remaining entries may be uncommitted, and the promotion can still fail. The waiter hides them until they are
@@ -132,30 +135,31 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	if err := m.applyRemainingEntries(ctx, s); err != nil {
 		return err
 	}
-	now := newLeaderState(m, s, p)
-	now.unconfirmed = unconfirmed
-	ctx, now.stop = context.WithCancel(ctx)
-	s.SetNextCommitWaiter(now)
+	leader := newLeaderState(m, s, protocol)
+	leader.unconfirmed = unconfirmed
+	ctx, leader.stop = context.WithCancel(ctx)
+	s.SetNextCommitWaiter(leader)
 	// Hold the lock that fencing needs. A concurrent fence request (FenceEpoch) then either comes first and keeps this
 	// node from leading, or comes later and ends its leadership.
-	if err := m.votes.runUnlessFenced(r.Epoch, func() error {
-		if !first {
+	err = m.votes.runUnlessFenced(record.Epoch, func() error {
+		if !isNewEpoch {
 			s.ResumeAsPrimary()
-		} else if err := s.BeginEpoch(r.Epoch, r.History, v.Revision()); err != nil {
+		} else if err := s.BeginEpoch(record.Epoch, record.History, view.Revision()); err != nil {
 			return err
 		}
-		m.leader.Store(now)
+		m.leader.Store(leader)
 		return nil
-	}); err != nil {
-		now.stop()
+	})
+	if err != nil {
+		leader.stop()
 		return err
 	}
 	if err := m.dropUnfinishedSyncs(ctx); err != nil {
 		return err
 	}
-	m.cfg.Logger.Info("leads the group", "epoch", r.Epoch, "history", r.History, "index", s.Applied().Index, "new", first, "opens_in", max(0, p.Opens-m.votes.clock()))
-	m.startServingAsPrimary(ctx, now)
-	m.purgeDeletedNamespaces(s, v)
+	m.cfg.Logger.Info("leads the group", "epoch", record.Epoch, "history", record.History, "index", s.Applied().Index, "new", isNewEpoch, "opens_in", max(0, protocol.Opens-m.votes.clock()))
+	m.startServingAsPrimary(ctx, leader)
+	m.purgeDeletedNamespaces(s, view)
 	return nil
 }
 
@@ -170,17 +174,17 @@ func hasEpoch(s *store.Store, epoch uint64) bool {
 }
 
 // startServingAsPrimary lets a new primary accept followers and clients, and starts renewing its lease.
-func (m *Member) startServingAsPrimary(ctx context.Context, r *leaderState) {
-	if !r.unconfirmed {
-		m.votes.recordCaughtUp(r.epoch)
+func (m *Member) startServingAsPrimary(ctx context.Context, leader *leaderState) {
+	if !leader.unconfirmed {
+		m.votes.recordCaughtUp(leader.epoch)
 	}
-	m.clearUncommitted(r.store.Applied().Index) // The commit waiter hides those entries now.
-	m.blocked.Store(nil)                        // Before promote wakes the calls that wait for it.
-	m.source.promote(r.store)
+	m.clearUncommitted(leader.store.Applied().Index) // The commit waiter hides those entries now.
+	m.blocked.Store(nil)                             // Before promote wakes the calls that wait for it.
+	m.source.promote(leader.store)
 	m.differences.reset()
 	m.setState(atollpb.NodeState_NODE_STATE_SERVING, "")
-	m.background.Go(func() { r.run(ctx) })
-	m.background.Go(func() { m.resignOnRequest(ctx, r) })
+	m.background.Go(func() { leader.run(ctx) })
+	m.background.Go(func() { m.resignOnRequest(ctx, leader) })
 }
 
 // stopLeading ends this node's term as the primary, if it is the primary. It first fails the replies that wait for
@@ -188,21 +192,25 @@ func (m *Member) startServingAsPrimary(ctx context.Context, r *leaderState) {
 func (m *Member) stopLeading() {
 	m.roleMu.Lock()
 	defer m.roleMu.Unlock()
-	r := m.leader.Swap(nil)
-	if r == nil {
+	leader := m.leader.Swap(nil)
+	if leader == nil {
 		return
 	}
-	r.end()
-	r.store.StopWrites(store.Replica)
-	r.store.SetCommitWaiter(demotedWaiter{r.store, m.cfg.TimeoutScale})
+	leader.end()
+	leader.store.StopWrites(store.Replica)
+	leader.store.SetCommitWaiter(demotedWaiter{leader.store, m.cfg.TimeoutScale})
 	m.source.demote()
-	m.cfg.Logger.Info("stopped leading the group", "epoch", r.epoch)
+	m.cfg.Logger.Info("stopped leading the group", "epoch", leader.epoch)
 }
 
 // groupRecord returns the group's record: its epoch, primary and in-sync set. It returns false for a legacy group, which
 // has no record, and if this node needs a newer view first.
-func (m *Member) groupRecord(p Placement, v *tenant.View) (group.Record, bool) {
-	if v == nil || v.Revision() < p.Group.GetModifiedRevision() && p.Group.GetPrimary() == m.cfg.NodeID {
+func (m *Member) groupRecord(p Placement, v *tenant.View) (record group.Record, ok bool) {
+	if v == nil {
+		return group.Record{}, false
+	}
+	viewIsBehind := v.Revision() < p.Group.GetModifiedRevision()
+	if viewIsBehind && p.Group.GetPrimary() == m.cfg.NodeID {
 		return group.Record{}, false
 	}
 	return group.RecordOf(p.Group)
@@ -241,9 +249,9 @@ func (m *Member) applyRemainingEntries(ctx context.Context, s *store.Store) erro
 	if s.Applied().Index >= last {
 		return nil
 	}
-	r, err := s.Log().NewReader(s.Applied().Index + 1)
+	reader, err := s.Log().NewReader(s.Applied().Index + 1)
 	if err == nil {
-		err = s.ApplyTo(ctx, r, last)
+		err = s.ApplyTo(ctx, reader, last)
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -274,7 +282,7 @@ func (m *Member) dropUnfinishedSyncs(ctx context.Context) error {
 // stepDown stops accepting writes and serving followers. In a group with an in-sync set, stopLeading does all the work,
 // and stepDown returns false. A legacy group has no in-sync set, so its primary is still writable after stopLeading.
 // stepDown then demotes that primary and returns true.
-func (m *Member) stepDown() bool {
+func (m *Member) stepDown() (wasLegacyPrimary bool) {
 	m.unpurged = false // Erasing deleted namespaces is left to the next primary.
 	m.stopLeading()
 	s := m.current.Load()
@@ -295,25 +303,26 @@ func (m *Member) ensureStoreForPrimary(g *atollpb.Group) (*store.Store, error) {
 	if start == 0 {
 		return nil, fmt.Errorf("%w: the start of the group's epoch %d is not recorded", errLocal, g.GetEpoch())
 	}
-	n := m.number + 1
-	if err := m.disk.Remove(n); err != nil {
+	number := m.number + 1
+	if err := m.disk.Remove(number); err != nil {
 		return nil, localError(err)
 	}
-	s, err := store.Create(m.cfg.Options(m.disk.StorePath(n)), replog.Start{History: g.GetHistoryId(), Index: start - 1})
+	s, err := store.Create(m.cfg.Options(m.disk.StorePath(number)), replog.Start{History: g.GetHistoryId(), Index: start - 1})
 	if err != nil {
 		return nil, localError(err)
 	}
 	if err := diskfile.SyncDir(m.cfg.FS, m.disk.Path(generation.StoresDir)); err != nil {
 		return nil, localError(err)
 	}
-	if err := m.setCurrentStoreDir(n); err != nil {
+	if err := m.setCurrentStoreDir(number); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	m.number = n
+	m.number = number
 	m.current.Store(s)
 	return s, nil
 }
 
+// epochStart returns the index of the first entry of the group's current epoch, or 0 if it isn't recorded.
 func epochStart(g *atollpb.Group) uint64 {
 	for _, e := range g.GetEpochs() {
 		if e.GetEpoch() == g.GetEpoch() {

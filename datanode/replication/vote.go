@@ -27,17 +27,24 @@ type voteStore struct {
 	disk  generation.Dir
 	clock func() time.Duration
 
+	// open sets these three fields, and they don't change afterwards.
 	self    group.Member
 	machine string // The machine's boot id, which is self.Boot without the count of losses.
-	losses  int
+	losses  int    // How often the disk may have lost written data during this boot. See voteFile.
 
+	// mu orders a change of the vote against the actions that the vote permits. An append holds it shared, from the
+	// check of the vote until the entry is in the log. A change of the vote holds it exclusively, until the vote is
+	// fsynced.
 	mu sync.RWMutex
-	// stateMu guards the remaining fields, and is never held during disk I/O. A change of vote needs both locks.
+	// stateMu guards the remaining fields. Unlike mu, it is never held during disk I/O, so the node can report its
+	// state while its disk hangs. It is taken after mu.
 	stateMu sync.Mutex
+	// vote is the content of voteFile. It is assigned only after the file is fsynced, and with both locks held. Either
+	// lock is therefore enough to read it.
 	vote    group.Vote
-	granted group.Given
-	process group.Process
-	changed broadcast.Signal // Wakes the waiters when the vote changes.
+	granted group.Given      // The leases that this process has granted. They aren't stored.
+	process group.Process    // What this process has learned since its start.
+	changed broadcast.Signal // Wakes the waiters when the vote changes, or the node becomes a witness.
 }
 
 // voteFile stores which epochs the node has fenced and which primary it follows. Its field Losses counts how often the
@@ -72,52 +79,53 @@ func (n voteNote) encodeWithChecksum() ([]byte, error) {
 	return json.Marshal(sealedVote{n, fmt.Sprintf("%08x", replog.Checksum(b))})
 }
 
-// parseVote parses the content of voteFile. whole is false if the file is damaged, and the vote is then unknown.
-func parseVote(b []byte) (n voteNote, whole bool, err error) {
+// parseVote parses the content of voteFile. intact is false if the file is damaged, and the vote is then unknown.
+func parseVote(b []byte) (note voteNote, intact bool, err error) {
 	var sealed sealedVote
 	if json.Unmarshal(b, &sealed) != nil {
-		return n, false, nil
+		return note, false, nil
 	}
 	if sealed.Format > voteFormat {
-		return n, false, fmt.Errorf("%w: %s has format %d, this program reads format %d", store.ErrFormat, voteFile, sealed.Format, voteFormat)
+		return note, false, fmt.Errorf("%w: %s has format %d, this program reads format %d", store.ErrFormat, voteFile, sealed.Format, voteFormat)
 	}
 	want, err := sealed.encodeWithChecksum()
-	return sealed.voteNote, err == nil && string(want) == string(b), err
+	intact = err == nil && string(want) == string(b)
+	return sealed.voteNote, intact, err
 }
 
 // open loads the vote. lost means that the disk may have lost written data since the machine booted. In that case, or
 // if the vote is damaged, the node gets a new boot id, so that the group doesn't rely on its earlier acknowledgements.
-func (b *voteStore) open(c *Config, lost bool) error {
+func (b *voteStore) open(cfg *Config, lost bool) error {
 	b.granted = group.Began(b.clock())
-	machine := c.BootID
+	machine := cfg.BootID
 	if machine == "" { // Without a boot id, every start must count as a reboot.
 		machine = rand.Text()
 	}
 	raw, err := diskfile.Read(b.disk.FS, b.disk.Path(voteFile))
-	var n voteNote
+	var note voteNote
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 	case err != nil:
 		return fmt.Errorf("read %s: %w", voteFile, err)
 	default:
-		whole := false
-		if n, whole, err = parseVote(raw); err != nil {
+		intact := false
+		if note, intact, err = parseVote(raw); err != nil {
 			return err
 		}
-		lost = lost || !whole
+		lost = lost || !intact
 	}
-	if n.Machine != machine {
-		n.Losses = 0
+	if note.Machine != machine {
+		note.Losses = 0
 	}
 	if lost {
-		n.Losses++
+		note.Losses++
 	}
-	b.machine, b.losses = machine, n.Losses
-	b.self = group.Member{Node: c.NodeID, Incarnation: c.Incarnation, Boot: machine}
-	if n.Losses > 0 {
-		b.self.Boot = fmt.Sprintf("%s+%d", machine, n.Losses)
+	b.machine, b.losses = machine, note.Losses
+	b.self = group.Member{Node: cfg.NodeID, Incarnation: cfg.Incarnation, Boot: machine}
+	if note.Losses > 0 {
+		b.self.Boot = fmt.Sprintf("%s+%d", machine, note.Losses)
 	}
-	b.vote = group.Vote{Promised: n.Promised, Followed: n.Followed, Source: group.Member{Node: n.Node, Incarnation: n.Disk, Boot: n.Boot}}
+	b.vote = group.Vote{Promised: note.Promised, Followed: note.Followed, Source: group.Member{Node: note.Node, Incarnation: note.Disk, Boot: note.Boot}}
 	if !lost {
 		return nil
 	}
@@ -133,9 +141,11 @@ func (b *voteStore) write(v group.Vote) error {
 	if err != nil {
 		return err
 	}
-	if err := diskfile.Write(b.disk.FS, b.disk.Path(voteFile), raw); errors.Is(err, diskfile.ErrNoSync) {
+	err = diskfile.Write(b.disk.FS, b.disk.Path(voteFile), raw)
+	if errors.Is(err, diskfile.ErrNoSync) {
 		return fmt.Errorf("persist the vote: %w", err) // Not fatal: the vote stays unchanged.
-	} else if err != nil {
+	}
+	if err != nil {
 		return fmt.Errorf("%w: persist the vote: %w", errLocal, err)
 	}
 	b.stateMu.Lock()
@@ -183,7 +193,7 @@ func (b *voteStore) runUnlessFenced(epoch uint64, f func() error) error {
 }
 
 // grantLease records a lease for the primary of an epoch. It returns false if the epoch is fenced.
-func (b *voteStore) grantLease(epoch uint64) bool {
+func (b *voteStore) grantLease(epoch uint64) (granted bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.vote.AcceptsEpoch(epoch) {

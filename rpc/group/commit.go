@@ -25,11 +25,11 @@ func (p Primary) ReplicaOnlyIndexes() (written, synced uint64) {
 // Commits returns the commit index. Replicas apply entries only up to that index, so they never have to undo an entry.
 //
 // All in-sync members have written the log up to written, and fsynced it up to synced. A written entry counts as
-// committed, unless it has the durability level `durable`, which requires the fsync. The argument durable is the index
+// committed, unless it has the durability level `durable`, which requires the fsync. firstDurable is the index
 // of the first such entry above synced, or 0 if there is none.
-func Commits(written, synced, durable uint64) uint64 {
-	if durable != 0 && durable <= written {
-		return max(synced, durable-1)
+func Commits(written, synced, firstDurable uint64) uint64 {
+	if firstDurable != 0 && firstDurable <= written {
+		return max(synced, firstDurable-1)
 	}
 	return max(synced, written)
 }
@@ -54,15 +54,19 @@ func (p Primary) MayAcknowledge(index uint64, durable bool, now time.Duration) b
 // HasWriteQuorum reports whether the primary should execute a `replicated` or `durable` write: at least min_insync members of
 // the in-sync set, counting the primary, must be responding.
 func (p Primary) HasWriteQuorum() bool {
-	answer := 0
+	responding := 0
 	for _, m := range p.Known.InSync {
-		if i := p.peerIndex(m); m == p.Self || i >= 0 && !p.Peers[i].Silent {
-			answer++
+		i := p.peerIndex(m)
+		isResponsivePeer := i >= 0 && !p.Peers[i].Silent
+		if m == p.Self || isResponsivePeer {
+			responding++
 		}
 	}
-	return answer >= p.Known.MinInSync
+	return responding >= p.Known.MinInSync
 }
 
 // NoteUncommittedSync is the note in the reports of a node that answers LOADING only because its full sync has brought entries that aren't
 // committed yet. Its data is complete, so it can become the primary.
+//
+// Reports have no field for this state, so the metadata service compares the text. It must never change.
 const NoteUncommittedSync = "the group has not yet committed the last entries received in the full sync"

@@ -9,11 +9,21 @@ import (
 // that have promised to accept no more entries from that primary. It is valid for one Raft term of the leader and one
 // epoch of the group.
 type Watch struct {
-	Epoch    uint64
-	Leased   time.Duration // When the leader last granted the primary a lease, or created the Watch.
-	Gone     bool          // The primary's process was found gone since a member last promised to reject the primary.
-	Proposed bool          // A new primary has been proposed, and may be committed at any moment.
-	Promises []Promise
+	Epoch uint64
+	// Leased is when the leader last granted the primary a lease, or created the Watch. Leases aren't stored in Raft,
+	// so a new leader must assume that its predecessor has just granted one. The primary counts as silent once
+	// failover_after has passed since then.
+	Leased time.Duration
+	// Gone means that the primary's process was found dead, so its successor need not wait for its lease to expire.
+	//
+	// The finding must be newer than every promise and every lease. The process may have restarted since, and obtained
+	// a lease from the leader, or from a member that had not promised yet. GrantLease and RecordPromise therefore clear
+	// the flag, and the caller must probe the primary again.
+	Gone bool
+	// Proposed means that a new primary has been proposed. The proposal may be committed at any moment, even if the
+	// call has timed out, so the old primary gets no more leases from this Watch.
+	Proposed bool
+	Promises []Promise // The latest promise of each node that has made one.
 
 	// Deposed means that the primary makes no progress. It gets no more leases, and is chosen again only if no other member can lead.
 	Deposed bool
@@ -30,7 +40,7 @@ func (r Record) NewFailoverWatch(now time.Duration) Watch { return Watch{Epoch: 
 // GrantLease decides whether to grant the primary's request for a lease. The caller must have confirmed its Raft
 // leadership after the request arrived; otherwise a deposed leader could extend a deposed primary's lease. No lease is
 // granted once a new primary has been proposed, or is certain to be needed.
-func (w Watch) GrantLease(r Record, epoch uint64, now time.Duration) (Watch, bool) {
+func (w Watch) GrantLease(r Record, epoch uint64, now time.Duration) (next Watch, granted bool) {
 	if w.Epoch != epoch || r.Epoch != epoch || w.Proposed {
 		return w, false
 	}
@@ -68,7 +78,8 @@ func (w Watch) FailoverDue(r Record, refused bool, now time.Duration) bool {
 	case r.PrimaryIsAlone():
 		return false
 	}
-	return w.Gone && r.Failover != Off || w.primaryTimedOut(r, now)
+	replaceDeadPrimary := w.Gone && r.Failover != Off
+	return replaceDeadPrimary || w.primaryTimedOut(r, now)
 }
 
 // primaryTimedOut reports whether the leader has granted the primary no lease for failover_after. It is false unless failover is
@@ -84,7 +95,8 @@ func (w Watch) RecordPromise(p Promise) Watch {
 	if p.Epoch < w.Epoch {
 		return w
 	}
-	w.Promises = append(slices.DeleteFunc(slices.Clone(w.Promises), func(q Promise) bool { return q.Member.Node == p.Member.Node }), p)
+	w = w.ForgetPromise(p.Member.Node)
+	w.Promises = append(w.Promises, p)
 	w.Gone = false
 	return w
 }
@@ -93,33 +105,36 @@ func (w Watch) RecordPromise(p Promise) Watch {
 // no more entries of the current epoch, and the eligible one with the most up-to-date log wins. In a switchover, target
 // names the new primary instead. The current primary must then have stopped, and the target must have its whole log. ok
 // is false if no member can be proposed yet.
-func (w Watch) ChoosePrimary(r Record, target string, now time.Duration) (next Watch, c Change, ok bool) {
-	at := slices.IndexFunc(w.Promises, func(p Promise) bool { return p.Member == r.Primary })
-	stopped := at >= 0
+func (w Watch) ChoosePrimary(r Record, target string, now time.Duration) (next Watch, change Change, ok bool) {
+	primaryAt := slices.IndexFunc(w.Promises, func(p Promise) bool { return p.Member == r.Primary })
+	stopped := primaryAt >= 0
 	// A new boot id doesn't prove that the primary has ended. It is accepted instead of proof only if the lease would never expire.
 	endlessLease := r.Failover != On || len(r.InSync) == 1
-	ended := w.Gone || stopped || r.primaryRebooted() && endlessLease
-	if w.Epoch != r.Epoch || !ended && !w.primaryTimedOut(r, now) {
-		return w, c, false
+	assumedEnded := r.primaryRebooted() && endlessLease
+	ended := w.Gone || stopped || assumedEnded
+	timedOut := w.primaryTimedOut(r, now)
+	if w.Epoch != r.Epoch || !ended && !timedOut {
+		return w, change, false
 	}
 	candidates, verified := w.candidates(r)
 	if len(candidates) == 0 {
-		return w, c, false
+		return w, change, false
 	}
 	best := slices.MaxFunc(candidates, func(a, b Promise) int { return w.comparePromises(r, a, b) })
-	if w.Deposed && best.Member == r.Primary && !w.primaryTimedOut(r, now) && r.Failover == On { // Another member may still promise.
-		return w, c, false
+	bestIsDeposed := w.Deposed && best.Member == r.Primary
+	if bestIsDeposed && !timedOut && r.Failover == On { // Another member may still promise.
+		return w, change, false
 	}
 	if target != "" {
-		i := slices.IndexFunc(w.Promises, func(p Promise) bool { return p.Member.Node == target && r.MayLead(p.Member) })
-		if !stopped || i < 0 || w.Promises[i].Log.End().before(best.Log.End()) {
-			return w, c, false
+		targetAt := slices.IndexFunc(w.Promises, func(p Promise) bool { return p.Member.Node == target && r.MayLead(p.Member) })
+		if !stopped || targetAt < 0 || w.Promises[targetAt].Log.End().before(best.Log.End()) {
+			return w, change, false
 		}
-		best = w.Promises[i]
+		best = w.Promises[targetAt]
 	}
 	w.Proposed = true
-	c = Change{Kind: Lead, Revision: r.Revision, Member: best.Member, Log: r.withEarlierEpochs(best.Log), Ended: ended}
-	c.Opened = stopped && w.Promises[at].Opened
-	c.Unverified = !verified && !w.BeforeFormat5
-	return w, c, true
+	change = Change{Kind: Lead, Revision: r.Revision, Member: best.Member, Log: r.withEarlierEpochs(best.Log), Ended: ended}
+	change.Opened = stopped && w.Promises[primaryAt].Opened
+	change.Unverified = !verified && !w.BeforeFormat5
+	return w, change, true
 }

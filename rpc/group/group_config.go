@@ -60,13 +60,25 @@ type Term struct {
 // Record is a group's configuration, which the metadata service stores in Raft. Only its methods may change it, and
 // they return the new record.
 type Record struct {
-	Revision  uint64 // Metadata revision of the record's last change.
-	History   string
-	Epoch     uint64 // Metadata revision at which the current primary was appointed.
-	Epochs    []EpochStart
-	Primary   Member
-	Before    Term     // The previous epoch.
-	InSync    []Member // Sorted by node id. Only these members may become the primary.
+	// Revision is the metadata revision of the record's last change. Every Change names the revision that it is based
+	// on, and is refused if that differs. A delayed or repeated request therefore has no effect.
+	Revision uint64
+	History  string // The id of the log's lineage. See Position.
+	// Epoch is the metadata revision at which the current primary was appointed. Epochs therefore only grow, but aren't
+	// consecutive.
+	Epoch uint64
+	// Epochs says where each epoch begins in the group's log, in ascending order. The oldest epochs may be missing.
+	Epochs  []EpochStart
+	Primary Member
+	Before  Term // The previous epoch. It tells the new primary whose leases it must wait for.
+	// InSync is the in-sync set, sorted by node id. The primary acknowledges a guaranteed write only once all of these
+	// members have it, and only they may become the primary.
+	//
+	// An element keeps the identity with which the node joined the set, whereas Nodes has the node's latest identity.
+	// If the two differ, the node has rebooted and may have lost entries that were not fsynced. IsStale reports that,
+	// and DESIGN.md calls such a member marked.
+	InSync []Member
+	// MinInSync is the setting min_insync. With a smaller in-sync set, the primary acknowledges no guaranteed write.
 	MinInSync int
 	// MinSet means that an operator has set MinInSync. Otherwise MinInSync rises to 2 when the set gets its second
 	// member, and falls when fewer nodes remain in the group.
@@ -177,8 +189,10 @@ func (r Record) inSyncWithout(m Member, operator bool) ([]Member, error) {
 		return r.InSync, nil
 	case m.Node == r.Primary.Node:
 		return nil, ErrPrimary
-	case operator:
-	case len(r.InSync) <= r.MinInSync, !r.IsStale(m) && r.freshMemberCount(m.Node) < r.MinInSync:
+	case operator: // An operator may go below min_insync.
+	case len(r.InSync) <= r.MinInSync:
+		return nil, ErrFew
+	case !r.IsStale(m) && r.freshMemberCount(m.Node) < r.MinInSync: // Too few of the others are sure to have every entry.
 		return nil, ErrFew
 	}
 	return drop(r.InSync, m.Node), nil
@@ -199,7 +213,10 @@ func (r Record) withPrimary(c Change, revision uint64) (Record, error) {
 	}
 	r.Before = Term{r.Epoch, r.Primary, c.Ended, c.Opened}
 	r.InSync = with(r.InSync, c.Member) // After a reboot, this replaces the member's old boot id.
-	if old := r.Primary.Node; old != c.Member.Node && r.inSync(old) && len(r.InSync) > r.MinInSync && (r.IsStale(r.Before.Primary) || r.freshMemberCount(old) >= r.MinInSync) {
+	old := r.Primary.Node
+	canShrink := r.inSync(old) && len(r.InSync) > r.MinInSync
+	othersSuffice := r.IsStale(r.Before.Primary) || r.freshMemberCount(old) >= r.MinInSync
+	if old != c.Member.Node && canShrink && othersSuffice {
 		r.InSync = drop(r.InSync, old)
 	}
 	r.Primary, r.Epoch = c.Member, revision
@@ -242,7 +259,8 @@ func (r Record) Register(n Node, revision uint64) Record {
 	} else {
 		r.Nodes = slices.Insert(r.Nodes, i, n)
 	}
-	if slices.ContainsFunc(r.InSync, func(m Member) bool { return m.Node == n.Node && m.Incarnation != n.Incarnation }) {
+	hadOtherDisk := func(m Member) bool { return m.Node == n.Node && m.Incarnation != n.Incarnation }
+	if slices.ContainsFunc(r.InSync, hadOtherDisk) {
 		r.InSync = drop(r.InSync, n.Node)
 	}
 	r.Revision = revision
@@ -306,6 +324,7 @@ func (r Record) primaryRebooted() bool {
 	})
 }
 
+// isFollowerOnly reports whether m is registered with Node.Follows.
 func (r Record) isFollowerOnly(m Member) bool {
 	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Member == m && n.Follows })
 }

@@ -46,6 +46,8 @@ func (p *Primary) beginAddingReplicas() {
 	}
 }
 
+// mayAdd reports whether a replica may be added to the in-sync set, apart from the length of its log. It must keep up,
+// and must have granted a lease, because the primary's lease will depend on it.
 func (p *Primary) mayAdd(peer Peer) bool {
 	if !peer.keepsUp() || peer.Confirmed == 0 {
 		return false
@@ -62,6 +64,7 @@ func (p Primary) AwaitDistant(peer Peer) Primary {
 	return p
 }
 
+// needsAcksFrom reports whether m is in the in-sync set, or is being added to it.
 func (p *Primary) needsAcksFrom(m Member) bool {
 	return slices.Contains(p.Known.InSync, m) || slices.ContainsFunc(p.Asked, func(a Ask) bool { return a.Member == m })
 }

@@ -39,6 +39,9 @@ func (p Primary) RenewLease(asked time.Duration) Primary {
 
 // Given records when a member last granted a lease to a primary. If the member becomes the primary, it must wait for
 // those leases to expire.
+//
+// It has two times, because the previous primary may be known to have stopped. That primary's lease then no longer
+// matters, but the primary of an earlier epoch may still rely on one that was granted at Older.
 type Given struct {
 	Epoch uint64        // Epoch of the last lease granted, or 0 if this process has granted none.
 	Last  time.Duration // When the last lease was granted. Before the first, when this process started.
@@ -62,9 +65,11 @@ func (g Given) RecordLease(epoch uint64, now time.Duration) Given {
 // granted has expired. If the previous primary is known to have stopped, only the leases of older epochs count.
 func (g Given) earliestServingTime(r Record) time.Duration {
 	switch {
-	case r.Before.Epoch == 0, r.Before.Ended && r.Before.Opened:
+	case r.Before.Epoch == 0: // There is no earlier primary to wait for.
 		return 0
-	case r.Before.Ended && g.Epoch == r.Before.Epoch:
+	case r.Before.Ended && r.Before.Opened: // It has stopped, and had itself waited for all older leases.
+		return 0
+	case r.Before.Ended && g.Epoch == r.Before.Epoch: // The last lease went to the primary that has stopped.
 		return g.Older + r.FailoverAfter
 	}
 	return g.Last + r.FailoverAfter

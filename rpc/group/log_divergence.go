@@ -75,10 +75,10 @@ func Fork(a, b Log) (last uint64, known bool) {
 	}
 	i, j := len(a.Epochs)-1, len(b.Epochs)-1
 	for i >= 0 && j >= 0 {
-		switch ea, eb := a.Epochs[i].Epoch, b.Epochs[j].Epoch; {
-		case ea > eb:
+		switch {
+		case a.Epochs[i].Epoch > b.Epochs[j].Epoch:
 			i--
-		case ea < eb:
+		case a.Epochs[i].Epoch < b.Epochs[j].Epoch:
 			j--
 		default:
 			return min(a.epochLastIndex(i), b.epochLastIndex(j)), true

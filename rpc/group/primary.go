@@ -7,12 +7,22 @@ import (
 
 // Peer is a replica's progress as the primary knows it in the current epoch.
 type Peer struct {
-	Member    Member
-	Written   uint64
-	Synced    uint64
-	Confirmed time.Duration // When the primary sent the last message that the replica answered, or 0. The lease counts from it.
-	Silent    bool          // The replica has not acknowledged anything for a while, or its connection has ended.
-	Lagging   bool          // The replica answers, but is too slow for the in-sync set.
+	Member Member
+	// Written and Synced are the last entries that the replica has reported as written and as fsynced. They only rise.
+	// For the previous primary they may start at Primary.Heir, without any report.
+	Written uint64
+	Synced  uint64
+	// Confirmed is when the primary sent the newest lease request that the replica has granted, on the primary's clock,
+	// or 0. The lease counts from the request and not from the answer, because the answer may have been delayed for any
+	// time.
+	Confirmed time.Duration
+	// Silent means that the replica has not acknowledged anything for a while, or its connection has ended. Its next
+	// acknowledgement clears the flag.
+	//
+	// Neither Silent nor Lagging ends the wait for a member of the in-sync set. They only make the primary request its
+	// removal. Until the removal is committed, the member could still become the primary.
+	Silent  bool
+	Lagging bool // The replica answers, but is too slow for the in-sync set.
 }
 
 func (p Peer) keepsUp() bool { return !p.Silent && !p.Lagging }
@@ -25,23 +35,47 @@ type Ask struct {
 	Sent   bool   // The request may have been sent.
 }
 
-// Primary is the protocol state of the node that is the primary of an epoch.
+// Primary is the protocol state of the node that is the primary of an epoch. It is a value: a method returns the next
+// state, and leaves the old one intact. The caller can therefore store the next state on disk before it adopts it.
 type Primary struct {
-	Self    Member
-	Epoch   uint64
-	Known   Record // The newest record of the group that the primary has seen.
-	Last    uint64 // Index of the last entry in the primary's log.
-	Synced  uint64 // Index of the last entry that the primary has fsynced.
-	Began   uint64 // Value of Last when this process started leading the epoch.
-	Peers   []Peer
-	Asked   []Ask
-	Leased  time.Duration // When the primary requested the last lease that the metadata leader granted, or 0.
-	Opens   time.Duration // The primary must not serve before this time: an earlier primary may still hold a lease.
-	Settled bool          // The time Opens has passed, so the primary may have served clients.
-	// Last log index that this node received from the previous primary, or 0 if it was not that primary's replica.
+	Self  Member
+	Epoch uint64
+	// Known is the newest record of the group that the primary has seen. The metadata service may already have a newer
+	// one. That is safe if the newer in-sync set is smaller, because the primary then waits for more members than it
+	// must. Asked covers the case that it is larger.
+	Known  Record
+	Last   uint64 // Index of the last entry in the primary's log.
+	Synced uint64 // Index of the last entry that the primary has fsynced.
+	// Began is the value of Last when this process started leading the epoch. The process doesn't know which of the
+	// entries up to it were acknowledged to clients, so it must assume that all were. A replica needs them all to join
+	// the in-sync set.
+	Began uint64
+	Peers []Peer // The replicas that the primary knows of, whether or not they are in the in-sync set.
+	// Asked lists the replicas that are being added to the in-sync set. The primary waits for them as for members, both
+	// for commits and for its lease.
+	//
+	// An element whose request was sent stays until the primary sees a newer record. That record either has the member,
+	// or proves by its revision that the request can no longer be committed. The list is stored in the Note before a
+	// request is sent, so that a restarted process waits too.
+	Asked  []Ask
+	Leased time.Duration // When the primary requested the last lease that the metadata leader granted, or 0.
+	// Opens is the time before which the primary must not answer clients, because an earlier primary may still hold a
+	// lease. Begin computes it from the leases that this node has granted. It is 0 if no wait is needed.
+	Opens time.Duration
+	// Settled means that Opens has passed, so the primary may have served clients. Opens is a reading of this process's
+	// clock and can't be stored. Settled is stored instead, and spares a restarted process a second wait.
+	Settled bool
+	// Heir is the last entry that this node had when it took over from the previous primary, or 0 if it was not that
+	// primary's replica in the previous epoch.
+	//
+	// The previous primary had every entry that it sent, so Begin counts it as having acknowledged the log up to here.
+	// That matters if it is down and min_insync keeps it in the in-sync set: the last writes could otherwise not be
+	// read until it returns.
 	Heir uint64
-
-	ResumedAt Position // The end of the log when the epoch was first resumed without the metadata service, or zero.
+	// ResumedAt is the end of the log when the epoch was first resumed without the metadata service, or zero. The disk
+	// may be an older copy, so entries after this position may reuse indexes that other nodes have with other content.
+	// See ResumeUnconfirmed.
+	ResumedAt Position
 }
 
 // Note is the part of a primary's state that is stored on disk, so that a restarted process can continue the epoch. After a
@@ -62,34 +96,36 @@ func (p Primary) PersistentState() Note {
 	return Note{p.Self, p.Epoch, p.Known.Revision, p.Asked, p.Settled, p.Heir, p.ResumedAt}
 }
 
-// Begin returns the initial protocol state of a node that the group's configuration r names as primary.
+// Begin returns the initial protocol state of a node that the group's record names as primary.
 //
-// ok is false if the node may not lead. Either r names another node, disk or boot, or the node has already promised to
+// ok is false if the node may not lead. Either the record names another node, disk or boot, or the node has already promised to
 // stop leading this epoch. note is the state that the node last stored as primary, which lets a restarted process
 // continue its epoch. given holds the leases that the node granted as a replica. It may serve only after they have
 // expired.
-func Begin(self Member, r Record, own Log, synced uint64, v Vote, note Note, given Given) (p Primary, ok bool) {
-	if r.Primary != self || !v.AcceptsEpoch(r.Epoch) {
+func Begin(self Member, record Record, own Log, synced uint64, vote Vote, note Note, given Given) (p Primary, ok bool) {
+	if record.Primary != self || !vote.AcceptsEpoch(record.Epoch) {
 		return Primary{}, false
 	}
-	p = Primary{Self: self, Epoch: r.Epoch, Known: r, Last: own.Last, Synced: synced, Began: own.Last, Opens: given.earliestServingTime(r)}
-	before := r.Before
+	p = Primary{Self: self, Epoch: record.Epoch, Known: record, Last: own.Last, Synced: synced, Began: own.Last, Opens: given.earliestServingTime(record)}
+	before := record.Before
+	ledBefore := note.Self == before.Primary && note.Epoch == before.Epoch && before.Primary.Node == self.Node
+	followedBefore := vote.Followed == before.Epoch && vote.Source == before.Primary && before.Primary != self
 	switch {
-	case note.Self == self && note.Epoch == r.Epoch:
-		if note.Revision == r.Revision {
+	case note.Self == self && note.Epoch == record.Epoch: // A restarted process continues its epoch.
+		if note.Revision == record.Revision {
 			p.Asked = note.Asked
 		}
 		if note.Settled {
 			p.Opens, p.Settled = 0, true
 		}
 		p.Heir = note.Heir
-	case note.Self == before.Primary && note.Epoch == before.Epoch && before.Primary.Node == self.Node:
+	case ledBefore:
 		// This node was already serving in the previous epoch, so all older leases have expired. That epoch's own lease remains
 		// unless it has ended, because this process may run on a copy of the disk.
 		if note.Settled && before.Ended {
 			p.Opens, p.Settled = 0, true
 		}
-	case v.Followed == before.Epoch && v.Source == before.Primary && before.Primary != self:
+	case followedBefore:
 		p.Heir = own.Last
 	}
 	// Count the previous primary as having acknowledged the entries that this node received from it. Otherwise a group

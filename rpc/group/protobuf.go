@@ -40,22 +40,22 @@ func StartMessages(starts []EpochStart) []*atollpb.EpochStart {
 // RecordOf extracts a group's failover configuration from its protobuf message. ok is false if the group has no such
 // configuration yet, as in a cluster of format version 1.
 func RecordOf(g *atollpb.Group) (r Record, ok bool) {
-	m := g.GetRecord()
-	if m == nil {
+	stored := g.GetRecord()
+	if stored == nil {
 		return Record{}, false
 	}
 	r = Record{
-		Revision: m.Revision, History: g.HistoryId, Epoch: g.Epoch, Epochs: StartsOf(g.Epochs), Primary: MemberOf(m.Primary),
-		Before:    Term{m.Before.GetEpoch(), MemberOf(m.Before.GetPrimary()), m.Before.GetEnded(), m.Before.GetOpened()},
-		MinInSync: int(m.MinInsync), MinSet: m.MinInsyncSet,
-		FailoverAfter: time.Duration(m.FailoverAfterMs) * time.Millisecond, Failover: Failover(m.Failover),
-		UnverifiedEpoch: m.UnverifiedEpoch, RebootEpoch: m.RebootEpoch, Witness: m.Witness,
-		Lowering: Lowering{To: time.Duration(m.LoweringToMs) * time.Millisecond, Revision: m.LoweringRevision},
+		Revision: stored.Revision, History: g.HistoryId, Epoch: g.Epoch, Epochs: StartsOf(g.Epochs), Primary: MemberOf(stored.Primary),
+		Before:    Term{stored.Before.GetEpoch(), MemberOf(stored.Before.GetPrimary()), stored.Before.GetEnded(), stored.Before.GetOpened()},
+		MinInSync: int(stored.MinInsync), MinSet: stored.MinInsyncSet,
+		FailoverAfter: time.Duration(stored.FailoverAfterMs) * time.Millisecond, Failover: Failover(stored.Failover),
+		UnverifiedEpoch: stored.UnverifiedEpoch, RebootEpoch: stored.RebootEpoch, Witness: stored.Witness,
+		Lowering: Lowering{To: time.Duration(stored.LoweringToMs) * time.Millisecond, Revision: stored.LoweringRevision},
 	}
-	for _, in := range m.InSync {
-		r.InSync = append(r.InSync, MemberOf(in))
+	for _, member := range stored.InSync {
+		r.InSync = append(r.InSync, MemberOf(member))
 	}
-	for _, n := range m.Nodes {
+	for _, n := range stored.Nodes {
 		r.Nodes = append(r.Nodes, Node{MemberOf(n.Member), n.Draining, n.Follows, n.Standby})
 	}
 	return r, true
@@ -64,23 +64,26 @@ func RecordOf(g *atollpb.Group) (r Record, ok bool) {
 // WriteProto writes r into the protobuf message g, which no other goroutine may be using. It also fills in the legacy fields
 // of g, which releases without automatic failover read.
 func (r Record) WriteProto(g *atollpb.Group) {
-	m := &atollpb.GroupRecord{
+	stored := &atollpb.GroupRecord{
 		Revision: r.Revision, Primary: r.Primary.Proto(), MinInsync: uint32(r.MinInSync), MinInsyncSet: r.MinSet,
 		FailoverAfterMs: r.FailoverAfter.Milliseconds(), Failover: atollpb.Failover(r.Failover),
 		UnverifiedEpoch: r.UnverifiedEpoch, RebootEpoch: r.RebootEpoch, Witness: r.Witness,
 		LoweringToMs: r.Lowering.To.Milliseconds(), LoweringRevision: r.Lowering.Revision,
 	}
 	if r.Before.Epoch != 0 {
-		m.Before = &atollpb.GroupTerm{Epoch: r.Before.Epoch, Primary: r.Before.Primary.Proto(), Ended: r.Before.Ended, Opened: r.Before.Opened}
+		stored.Before = &atollpb.GroupTerm{Epoch: r.Before.Epoch, Primary: r.Before.Primary.Proto(), Ended: r.Before.Ended, Opened: r.Before.Opened}
 	}
-	g.Record, g.HistoryId, g.Epoch, g.Epochs = m, r.History, r.Epoch, StartMessages(r.Epochs)
-	g.Primary, g.PrimaryIncarnation, g.Replicas, g.InSync = r.Primary.Node, r.Primary.Incarnation, nil, nil
-	for _, in := range r.InSync {
-		m.InSync = append(m.InSync, in.Proto())
-		g.InSync = append(g.InSync, in.Node)
+	g.Record, g.HistoryId, g.Epoch, g.Epochs = stored, r.History, r.Epoch, StartMessages(r.Epochs)
+	g.Primary = r.Primary.Node
+	g.PrimaryIncarnation = r.Primary.Incarnation
+	g.Replicas = nil
+	g.InSync = nil
+	for _, member := range r.InSync {
+		stored.InSync = append(stored.InSync, member.Proto())
+		g.InSync = append(g.InSync, member.Node)
 	}
 	for _, n := range r.Nodes {
-		m.Nodes = append(m.Nodes, &atollpb.GroupNode{Member: n.Proto(), Draining: n.Draining, Follows: n.Follows, Standby: n.Standby})
+		stored.Nodes = append(stored.Nodes, &atollpb.GroupNode{Member: n.Proto(), Draining: n.Draining, Follows: n.Follows, Standby: n.Standby})
 		if n.Node != r.Primary.Node {
 			g.Replicas = append(g.Replicas, n.Node)
 		}

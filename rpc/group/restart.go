@@ -8,9 +8,15 @@ import "math"
 // its vote or its copy of the record. Its log is verified once it has caught up with a current primary, or has been chosen as the
 // primary's.
 type Process struct {
-	Joined    bool   // The metadata service has answered this process.
-	JoinEpoch uint64 // The group's epoch in the first answer. Earlier processes have taken part in no later one.
-	CaughtUp  uint64 // The latest epoch in which the log has reached the end of the primary's log, or 0.
+	Joined bool // The metadata service has answered this process.
+	// JoinEpoch is the group's epoch in the first answer. Earlier processes of this node have taken part in no later
+	// epoch, so an older disk can't lack anything that the node has written or acknowledged in one. It is valid only if
+	// Joined is set.
+	JoinEpoch uint64
+	// CaughtUp is the latest epoch in which this process has seen its log reach the end of the primary's log, or 0.
+	// From then on the log has whatever earlier processes acknowledged up to that epoch, even if the disk was rolled
+	// back.
+	CaughtUp uint64
 }
 
 // IsVerified reports whether the log has every entry that the member has acknowledged, up to the given epoch.

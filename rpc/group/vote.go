@@ -3,7 +3,9 @@ package group
 // Vote is a member's persistent state about epochs, comparable to Raft's current term. It must be fsynced before the
 // member acts on it.
 type Vote struct {
-	Promised uint64 // The member rejects the primaries of all epochs below this one.
+	// Promised is the lowest epoch that the member still accepts. A promise to end epoch E sets it to E+1, whereas
+	// Promise.Epoch is E itself. Following the primary of epoch E sets it to E. It never falls.
+	Promised uint64
 	// Followed and Source are the epoch and the primary that the member last followed. The member's log was a prefix of
 	// that primary's log.
 	Followed uint64
