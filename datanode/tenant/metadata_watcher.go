@@ -182,32 +182,34 @@ func receive(ctx context.Context, stream grpc.ServerStreamingClient[atollpb.View
 
 // installFrames assembles changes, and installs all that have arrived with one fsync.
 func (w *Watcher) installFrames(address string, frames <-chan *atollpb.ViewFrame, failed <-chan error) (progress bool, err error) {
-	var a Assembler
-	var expected uint64 // The revision that other nodes had at the previous heartbeat.
+	var assembler Assembler
+	// expected is the revision that other nodes had at the previous heartbeat. A metadata node that hasn't sent it by
+	// the next heartbeat is behind, and may be cut off from the others.
+	var expected uint64
 	silence := time.NewTimer(watchSilenceMax)
 	defer silence.Stop()
 	for {
-		var f *atollpb.ViewFrame
-		var ok bool
+		var frame *atollpb.ViewFrame
+		var open bool
 		select {
-		case f, ok = <-frames:
+		case frame, open = <-frames:
 		case <-silence.C:
 			return progress, fmt.Errorf("watch: the metadata node has sent nothing for %v", watchSilenceMax)
 		}
-		idle := f.GetHeartbeat()
+		isHeartbeat := frame.GetHeartbeat()
 		var ready []*Change
-		for more := true; more && ok; {
+		for more := true; more && open; { // Take all frames that have already arrived.
 			progress = true
 			w.Views.RecordContact()
-			c, err := a.Add(f)
+			change, err := assembler.Add(frame)
 			if err != nil {
 				return progress, fmt.Errorf("watch: %w", err)
 			}
-			if c != nil {
-				ready = append(ready, c)
+			if change != nil {
+				ready = append(ready, change)
 			}
 			select {
-			case f, ok = <-frames:
+			case frame, open = <-frames:
 			default:
 				more = false
 			}
@@ -217,10 +219,10 @@ func (w *Watcher) installFrames(address string, frames <-chan *atollpb.ViewFrame
 				return progress, err
 			}
 		}
-		if !ok {
+		if !open {
 			return progress, <-failed
 		}
-		if idle {
+		if isHeartbeat {
 			if w.Views.Revision() < expected {
 				return progress, errors.New("watch: other nodes have newer metadata than this metadata node")
 			}
@@ -229,7 +231,7 @@ func (w *Watcher) installFrames(address string, frames <-chan *atollpb.ViewFrame
 			}
 			expected, _ = w.newer()
 		}
-		if a.change == nil {
+		if assembler.change == nil { // No change is half received.
 			w.Views.markCurrent()
 		}
 		silence.Reset(watchSilenceMax)

@@ -31,9 +31,9 @@ type View struct {
 	byName   index[Namespace]       // Excludes tombstones and namespaces in their grace period.
 	deleted  index[Namespace]       // Only tombstones, by ID.
 	shards   index[placement.Shard] // By ID, without root shards.
-	tokens   index[Token]
-	byHash   index[Token]
-	byOwner  index[Token]
+	tokens   index[Token]           // By ID.
+	byHash   index[Token]           // By the hash of the secret.
+	byOwner  index[Token]           // By namespace, and then in the order of creation.
 	nodes    map[string]*atollpb.Node
 	groups   map[uint32]*atollpb.Group
 }
@@ -172,22 +172,26 @@ func (v *View) TokenBySecret(secret []byte) *Token {
 // "default", the token's user name, or the name of its namespace. The error is ErrSuspended for a valid non-admin token
 // of a suspended namespace, and ErrWrongPass for every other failure.
 func (v *View) Authenticate(name string, secret []byte, nowMS int64) (Grant, error) {
-	t := v.TokenBySecret(secret)
-	if t == nil {
+	token := v.TokenBySecret(secret)
+	if token == nil {
 		return Grant{}, ErrWrongPass
 	}
-	ns := v.Namespace(t.NamespaceID)
-	if ns == nil || !ns.Active() || (name != "" && name != "default" && name != ns.Name && name != t.User) {
+	ns := v.Namespace(token.NamespaceID)
+	if ns == nil || !ns.Active() {
 		return Grant{}, ErrWrongPass
 	}
-	g := v.grantForToken(t)
-	if g.Expired(nowMS) || !g.MayOpenSession() {
+	nameMatches := name == "" || name == "default" || name == ns.Name || name == token.User
+	if !nameMatches {
 		return Grant{}, ErrWrongPass
 	}
-	if !admits(ns, g) {
+	grant := v.grantForToken(token)
+	if grant.Expired(nowMS) || !grant.MayOpenSession() {
+		return Grant{}, ErrWrongPass
+	}
+	if !admits(ns, grant) {
 		return Grant{}, ErrSuspended
 	}
-	return g, nil
+	return grant, nil
 }
 
 // admits reports whether an active namespace accepts sessions with the grant. A suspended namespace accepts admins:
@@ -206,17 +210,17 @@ func (v *View) AnonymousGrant() (g Grant, ok bool) {
 
 // TokenGrant returns the grant of the token with that ID, for a command that another node has forwarded. ok is false if
 // the token is unknown, has expired, or can't open a session in its namespace.
-func (v *View) TokenGrant(id string, nowMS int64) (g Grant, ok bool) {
-	t := v.Token(id)
-	if t == nil {
+func (v *View) TokenGrant(id string, nowMS int64) (grant Grant, ok bool) {
+	token := v.Token(id)
+	if token == nil {
 		return Grant{}, false
 	}
-	ns := v.Namespace(t.NamespaceID)
-	g = v.grantForToken(t)
-	if ns == nil || !ns.Active() || !admits(ns, g) {
+	ns := v.Namespace(token.NamespaceID)
+	grant = v.grantForToken(token)
+	if ns == nil || !ns.Active() || !admits(ns, grant) {
 		return Grant{}, false
 	}
-	return g, !g.Expired(nowMS) && g.MayOpenSession()
+	return grant, !grant.Expired(nowMS) && grant.MayOpenSession()
 }
 
 // RenewGrant checks an earlier grant against this view at nowMS, and returns the updated grant. ok is false if the token was
@@ -224,14 +228,14 @@ func (v *View) TokenGrant(id string, nowMS int64) (g Grant, ok bool) {
 // closed.
 func (v *View) RenewGrant(g Grant, nowMS int64) (renewed Grant, ok bool) {
 	if g.IsAnonymous() {
-		n, open := v.AnonymousGrant()
-		return n, open && n.NamespaceID == g.NamespaceID
+		renewed, ok = v.AnonymousGrant()
+		return renewed, ok && renewed.NamespaceID == g.NamespaceID
 	}
-	n, ok := v.TokenGrant(g.TokenID, nowMS)
-	if !ok || n.NamespaceID != g.NamespaceID || n.hash != g.hash {
+	renewed, ok = v.TokenGrant(g.TokenID, nowMS)
+	if !ok || renewed.NamespaceID != g.NamespaceID || renewed.hash != g.hash {
 		return Grant{}, false
 	}
-	return n, true
+	return renewed, true
 }
 
 func (v *View) grantForToken(t *Token) Grant {

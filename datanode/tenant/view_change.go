@@ -220,7 +220,9 @@ func (v *View) withChange(c *Change) *View {
 // changeNamespaces applies the namespaces of c to a view that isn't published yet. Removals come before additions, so
 // that a name can be deleted and created again in one change.
 func (v *View) changeNamespaces(c *Change) {
-	var gone, unnamed, named, deleted, undeleted []*Namespace
+	var gone []*Namespace               // To remove from byID.
+	var named, unnamed []*Namespace     // To add to byName, and to remove from it.
+	var deleted, undeleted []*Namespace // To add to the tombstones, and to remove from them.
 	for _, id := range c.removedNamespaces {
 		if old := v.Namespace(id); old != nil {
 			gone = append(gone, old)
@@ -232,7 +234,9 @@ func (v *View) changeNamespaces(c *Change) {
 		}
 	}
 	for _, n := range c.namespaces {
-		if old := v.Namespace(n.ID); old != nil && old.ownsName() && (!n.ownsName() || n.Name != old.Name) {
+		old := v.Namespace(n.ID)
+		hadName := old != nil && old.ownsName()
+		if hadName && (!n.ownsName() || n.Name != old.Name) {
 			unnamed = append(unnamed, old)
 		}
 		switch {
@@ -255,7 +259,8 @@ func (v *View) changeTokens(c *Change) {
 			gone = append(gone, old)
 		}
 	}
-	stale := gone[:len(gone):len(gone)]
+	// A changed token may have another hash or owner, so its old record must leave those indexes too.
+	stale := slices.Clip(gone)
 	for _, t := range c.tokens {
 		if old := v.Token(t.ID); old != nil {
 			stale = append(stale, old)

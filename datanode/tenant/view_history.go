@@ -74,8 +74,17 @@ func keepsHistory(v *View) bool {
 	return v != nil && feature.ArchivedViews.EnabledAt(v.FormatVersion()) && v.cluster.GetBackups() != nil
 }
 
+func (h *history) exceedsLimits(nowMS int64) bool {
+	if len(h.steps) == 0 {
+		return false
+	}
+	tooOld := nowMS-h.steps[0].AtMS > historyAge.Milliseconds()
+	return tooOld || len(h.steps) > historySteps || h.items > historyItems
+}
+
+// trim merges the oldest steps into the base view, until the history is within its limits.
 func (h *history) trim(nowMS int64) {
-	for len(h.steps) > 0 && (len(h.steps) > historySteps || h.items > historyItems || nowMS-h.steps[0].AtMS > historyAge.Milliseconds()) {
+	for h.exceedsLimits(nowMS) {
 		oldest := h.steps[0]
 		base, err := h.base.Apply(oldest)
 		if err != nil {

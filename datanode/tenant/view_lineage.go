@@ -13,11 +13,13 @@ import (
 // abandonedDir holds the node's last view of a branch of the metadata that a recovery has not continued.
 const abandonedDir = "view.abandoned"
 
+// errOtherBranch refuses a change that doesn't continue the current view.
 var errOtherBranch = errors.New("the update belongs to another branch or an earlier history of the metadata")
 
+// errHistoryRefused wraps an error of the check that GuardHistory has set.
 var errHistoryRefused = errors.New("the new history is not installed")
 
-// Claim names the view's state, without a node. It returns nil if v is nil.
+// Claim returns the view's position in the metadata's lineage, with the node id left empty. It returns nil if v is nil.
 func (v *View) Claim() *atollpb.HistoryClaim {
 	if v == nil {
 		return nil
@@ -25,8 +27,9 @@ func (v *View) Claim() *atollpb.HistoryClaim {
 	return lineage.Of(v.cluster, v.revision)
 }
 
-// checkBranch returns an error if c is not from v's branch, or from a later history. Each stream is checked by itself too, but a
-// node receives changes from a metadata node and from its primary at the same time.
+// checkBranch returns an error unless c belongs to v's branch of the metadata, or to a later history. Each stream is
+// checked when it begins, but that isn't enough: a node receives changes from a metadata node and from its primary at
+// the same time, and one of them may move the view to another branch.
 func (v *View) checkBranch(c *Change) error {
 	if v == nil {
 		return nil
@@ -38,7 +41,8 @@ func (v *View) checkBranch(c *Change) error {
 		}
 		return nil
 	}
-	// A change that spans the beginning of a segment carries the cluster's record.
+	// On v's branch, a change that spans the beginning of a segment carries the cluster's record. This change has none,
+	// so if it spans the beginning of v's last segment, it comes from a branch without that segment.
 	segments := v.cluster.GetLineage().GetSegments()
 	if len(segments) > 0 && c.Revision > v.revision && c.From < segments[len(segments)-1].FirstRevision {
 		return errOtherBranch
@@ -66,7 +70,8 @@ func (s *Views) checkHistoryGuard(old, next *View) error {
 	return nil
 }
 
-// keepAbandoned stores old, if a recovery or a promotion replaces it with a view of another branch. Only old says whose rows the node has.
+// keepAbandoned stores old, if a recovery or a promotion replaces it with a view of another branch. The node's rows
+// carry the namespace ids of old, which may mean other namespaces in next.
 func (s *Views) keepAbandoned(old, next *View) error {
 	if old == nil || old.cluster.GetMetadataHistoryId() == next.cluster.GetMetadataHistoryId() {
 		return nil

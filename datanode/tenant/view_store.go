@@ -27,27 +27,44 @@ type Views struct {
 	fs  vfs.FS
 	dir string
 
+	// state has the current view, together with the channel that announces its successor, so that one load gives a
+	// matching pair. Readers take no lock. Install replaces it under mu, and only after the view is fsynced: the node
+	// reports the revision that it finds here, and a crash must not take it back to an earlier one.
 	state atomic.Pointer[viewState]
 	heard atomic.Int64 // The clock's reading at the last message from a metadata node, or at open.
 	clock func() time.Duration
 
-	installs  atomic.Int32         // The number of running calls of Install.
-	abandoned atomic.Pointer[View] // The content of abandonedDir, or nil.
-	frozen    atomic.Uint64        // The argument of Freeze.
+	installs atomic.Int32 // The number of running calls of Install.
+	// abandoned is the content of abandonedDir, or nil. A recovery of the metadata may continue from an older state
+	// than this node had, and then give the same ids to other namespaces. The node's rows still have the old ids, which
+	// only this view explains. See keepAbandoned and ForData.
+	abandoned atomic.Pointer[View]
+	// frozen is the argument of Freeze, or 0. Install refuses every view whose history began at or before this
+	// revision. It is written under mu, so no such install is in progress once Freeze has returned.
+	frozen atomic.Uint64
 
-	mu           sync.Mutex // Guards the remaining fields.
-	log          vfs.File   // nil until the first view
-	logBytes     int64
-	baseBytes    int64
-	reserves     bool      // Whether ReserveDiskSpace was called.
-	reserved     int64     // The known size of the reserve file, in bytes.
-	reserveMax   int64     // The limit on that size: half of the most space that it and the disk have had free together.
-	storeReserve int64     // The part of the file that is meant for the store.
-	ring         []*Change // Recent consecutive deltas, ending at the current view.
-	ringItems    int
-	history      history
-	broken       error // The error of a failed write. The files' content is then unknown, and the process must exit.
-	buf          []byte
+	// mu guards the remaining fields, and serializes installs, which come both from the Watcher and from the primary's
+	// stream. It is held during disk writes.
+	mu        sync.Mutex
+	log       vfs.File // view.log, open for appending. It is nil until the first view.
+	logBytes  int64    // The size of view.log.
+	baseBytes int64    // The size of view.base.
+
+	// The ballast file holds disk space that is given up when a view must be stored on a full disk (ballast_file.go).
+	reserves     bool  // Whether ReserveDiskSpace was called.
+	reserved     int64 // The known size of the file, in bytes.
+	reserveMax   int64 // The limit on that size: half of the most space that it and the disk have had free together.
+	storeReserve int64 // The part of the file that is meant for the store.
+
+	// ring has the most recent deltas, oldest first. They have no gaps, and end at the current view, so any suffix
+	// brings an older view up to date. A full view empties it, because it doesn't say what has changed.
+	ring      []*Change
+	ringItems int // The number of records in ring.
+	history   history
+	// broken is the error of a failed write, or is set by Close. After a failed write the files' content is unknown, so
+	// every later Install returns this error, and the process must exit. The current view stays readable.
+	broken       error
+	buf          []byte                      // Scratch space for a record of view.log.
 	historyGuard func(old, next *View) error // See GuardHistory. May be nil.
 }
 
@@ -168,47 +185,50 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 		return nil, s.broken
 	}
 	old := s.state.Load()
-	v, full := old.view, old.view == nil
-	var fresh []*Change
-	for _, c := range changes {
-		next, err := v.apply(c)
+	view := old.view
+	full := old.view == nil // Whether view.base must be rewritten.
+	var fresh []*Change     // The changes that are newer than the old view.
+	for _, change := range changes {
+		next, err := view.apply(change)
 		if err == nil {
-			err = v.checkBranch(c)
+			err = view.checkBranch(change)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("apply metadata revision %d: %w", c.Revision, err)
+			return nil, fmt.Errorf("apply metadata revision %d: %w", change.Revision, err)
 		}
-		if next == v {
+		if next == view {
 			continue
 		}
-		v, full, fresh = next, full || c.Full, append(fresh, c)
+		view = next
+		full = full || change.Full
+		fresh = append(fresh, change)
 	}
 	if len(fresh) == 0 {
-		return v, nil
+		return view, nil
 	}
-	if s.isFrozen(v) {
+	if s.isFrozen(view) {
 		return nil, errFrozen
 	}
-	if err := s.checkHistoryGuard(old.view, v); err != nil {
-		return nil, fmt.Errorf("apply metadata revision %d: %w", v.revision, err)
+	if err := s.checkHistoryGuard(old.view, view); err != nil {
+		return nil, fmt.Errorf("apply metadata revision %d: %w", view.revision, err)
 	}
-	err := s.persist(v, full, fresh)
+	err := s.persist(view, full, fresh)
 	if err != nil && s.deleteBallastIfDiskFull(err) {
 		// Rewrite the full view, because the first attempt may have left a partial record in the log.
-		err = s.persist(v, true, fresh)
+		err = s.persist(view, true, fresh)
 	}
 	if err != nil {
-		s.broken = fmt.Errorf("apply metadata revision %d: %w", v.revision, err)
+		s.broken = fmt.Errorf("apply metadata revision %d: %w", view.revision, err)
 		return nil, s.broken
 	}
 	s.retainRecentDeltas(old.view, fresh)
-	s.history.record(v, fresh, time.Now().UnixMilli())
-	s.state.Store(&viewState{view: v, changed: make(chan struct{})})
+	s.history.record(view, fresh, time.Now().UnixMilli())
+	s.state.Store(&viewState{view: view, changed: make(chan struct{})})
 	close(old.changed)
 	if s.reserves {
 		s.growBallastFile()
 	}
-	return v, nil
+	return view, nil
 }
 
 // Installing reports whether a change is waiting to be stored. It doesn't block.
@@ -231,10 +251,12 @@ func (s *Views) startLog(v *View, base bool) (err error) {
 		if s.baseBytes, err = writeBase(s.fs, s.dir, v); err != nil {
 			return err
 		}
-	} else if st, err := s.fs.Stat(s.fs.PathJoin(s.dir, baseName)); err != nil {
-		return err
 	} else {
-		s.baseBytes = st.Size()
+		info, err := s.fs.Stat(s.fs.PathJoin(s.dir, baseName))
+		if err != nil {
+			return err
+		}
+		s.baseBytes = info.Size()
 	}
 	if old := s.log; old != nil {
 		s.log = nil
@@ -338,8 +360,9 @@ func (s *Views) ChangedNamespaces(since *View) (now *View, ids []uint64, ok bool
 	switch {
 	case now == since:
 		return now, nil, true
-	case since == nil || len(s.ring) == 0 || s.ring[0].From > since.revision ||
-		now.cluster.GetDefaultNamespaceId() != since.cluster.GetDefaultNamespaceId():
+	case since == nil || len(s.ring) == 0 || s.ring[0].From > since.revision:
+		return now, nil, false
+	case now.cluster.GetDefaultNamespaceId() != since.cluster.GetDefaultNamespaceId():
 		return now, nil, false
 	}
 	for _, c := range s.ring {

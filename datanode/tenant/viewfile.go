@@ -78,10 +78,10 @@ func appendRecord(b []byte, frames func(func(*atollpb.ViewFrame) bool)) ([]byte,
 	if len(body) > recordsMax {
 		return nil, fmt.Errorf("encode the metadata: it takes %d bytes, and the limit is %d", len(body), recordsMax)
 	}
-	h := b[start:]
-	binary.LittleEndian.PutUint32(h, uint32(len(body)))
-	binary.LittleEndian.PutUint32(h[4:], crc32.Checksum(body, castagnoli))
-	binary.LittleEndian.PutUint32(h[8:], crc32.Checksum(h[:8], castagnoli))
+	header := b[start:]
+	binary.LittleEndian.PutUint32(header, uint32(len(body)))
+	binary.LittleEndian.PutUint32(header[4:], crc32.Checksum(body, castagnoli))
+	binary.LittleEndian.PutUint32(header[8:], crc32.Checksum(header[:8], castagnoli))
 	return b, nil
 }
 
@@ -105,22 +105,22 @@ func record(b []byte) (body, rest []byte, ok bool) {
 // addFramesFromRecord adds the frames in a record's body, and calls take for each change that they complete.
 func (a *Assembler) addFramesFromRecord(body []byte, take func(*Change) error) error {
 	for len(body) > 0 {
-		n, k := binary.Uvarint(body)
-		if k <= 0 || n > uint64(len(body)-k) {
+		length, lengthBytes := binary.Uvarint(body)
+		if lengthBytes <= 0 || length > uint64(len(body)-lengthBytes) {
 			return fmt.Errorf("%w: a frame has an invalid length", ErrDamage)
 		}
-		f := new(atollpb.ViewFrame)
-		if err := proto.Unmarshal(body[k:k+int(n)], f); err != nil {
+		frame := new(atollpb.ViewFrame)
+		if err := proto.Unmarshal(body[lengthBytes:lengthBytes+int(length)], frame); err != nil {
 			return fmt.Errorf("%w: decode a frame: %w", ErrDamage, err)
 		}
-		c, err := a.Add(f)
-		if c != nil {
-			err = take(c)
+		change, err := a.Add(frame)
+		if change != nil {
+			err = take(change)
 		}
 		if err != nil {
 			return err
 		}
-		body = body[k+int(n):]
+		body = body[lengthBytes+int(length):]
 	}
 	return nil
 }
@@ -199,7 +199,8 @@ func replay(v *View, b []byte) (*View, error) {
 // So a valid record after an invalid record proves corruption, and rules out a torn write.
 func wholeRecordIn(b []byte) bool {
 	for i := range b {
-		if body, _, ok := record(b[i:]); ok && len(body) > 0 {
+		body, _, ok := record(b[i:])
+		if ok && len(body) > 0 {
 			return true
 		}
 	}
