@@ -19,42 +19,49 @@ var ErrView = errors.New("the copy of the metadata is incomplete")
 // belong to the original cluster and are left out. The caller must apply BeginFromSave next, which gives the first group
 // its primary.
 func FromView(frames iter.Seq[*atollpb.ViewFrame]) (*FSM, error) {
-	f, err := New()
+	fsm, err := New()
 	if err != nil {
 		return nil, err
 	}
-	t := &txn{reader: reader{f.State().db.Fork()}}
-	state, last := &State{}, false
+	t := &txn{reader: reader{fsm.State().db.Fork()}}
+	state := &State{}
+	sawLast := false
 	for frame := range frames {
-		if last || state.revision != 0 && frame.Revision != state.revision {
+		otherRevision := state.revision != 0 && frame.Revision != state.revision
+		if sawLast || otherRevision {
 			return nil, fmt.Errorf("%w: it mixes parts of revisions %d and %d", ErrView, state.revision, frame.Revision)
 		}
-		state.revision, state.applied, last = frame.Revision, frame.Revision, frame.Last
+		state.revision = frame.Revision
+		state.applied = frame.Revision
+		sawLast = frame.Last
 		if frame.Cluster != nil {
 			t.insert(tableCluster, frame.Cluster)
 		}
 		for _, n := range frame.Namespaces {
 			t.insert(tableNamespaces, n)
 		}
-		for _, k := range frame.Tokens {
-			t.insert(tableTokens, k)
+		for _, token := range frame.Tokens {
+			t.insert(tableTokens, token)
 		}
 		for _, g := range frame.Groups {
 			t.insert(tableGroups, withoutNodes(g))
 		}
 	}
-	c := t.Cluster()
-	if c.GetFormatVersion() > rpc.FormatNewest {
-		return nil, fmt.Errorf("%w: %w", ErrView, beyond(c.FormatVersion))
+	cluster := t.Cluster()
+	if cluster.GetFormatVersion() > rpc.FormatNewest {
+		return nil, fmt.Errorf("%w: %w", ErrView, beyond(cluster.FormatVersion))
 	}
-	if !last || state.revision == 0 || c == nil || len(c.TokenKey) != HashBytes || t.Namespace(c.DefaultNamespaceId) == nil {
+	if !sawLast || state.revision == 0 || cluster == nil {
+		return nil, ErrView
+	}
+	if len(cluster.TokenKey) != HashBytes || t.Namespace(cluster.DefaultNamespaceId) == nil {
 		return nil, ErrView
 	}
 	state.reader = t.commit()
 	state.counts = countNamespaces(state.reader)
-	f.state.Store(state)
-	f.feed.reset(state.revision)
-	return f, nil
+	fsm.state.Store(state)
+	fsm.feed.reset(state.revision)
+	return fsm, nil
 }
 
 // BeginFromSave turns a state that FromView built from a data node's saved snapshot into a new cluster of one node. The
@@ -124,10 +131,10 @@ func (c *BeginFromSave) validate() *Error {
 
 func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 	cluster := t.Cluster()
-	switch {
-	case cluster == nil:
+	if cluster == nil {
 		return Result{}, notInitialised()
-	case t.Group(firstGroup) != nil && (!t.RestoredFromBackups() || t.Group(firstGroup).Primary != ""): // not a state from FromView
+	}
+	if !t.mayBeFromView() {
 		return Result{}, refuse(CodePrecondition, "", "the state is a cluster's, not that of a save")
 	}
 	if err := c.validate(); err != nil {
@@ -137,7 +144,9 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodeInvalid, "cluster_id", "cluster_id and metadata_history_id must differ from those of the saved cluster")
 	}
 	// Create the admin token, unless the saved metadata already has it as an admin token without expiry.
-	if old := t.TokenByHash(c.AdminToken.Hash); old.GetRole() != atollpb.Role_ROLE_ADMIN || old.GetExpiresMs() != 0 {
+	old := t.TokenByHash(c.AdminToken.Hash)
+	isPermanentAdmin := old.GetRole() == atollpb.Role_ROLE_ADMIN && old.GetExpiresMs() == 0
+	if !isPermanentAdmin {
 		if err := t.createToken(t.Namespace(cluster.DefaultNamespaceId), c.AdminToken); err != nil {
 			return Result{}, err
 		}
@@ -171,4 +180,14 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 	t.putGroup(first)
 	t.extendGracePeriods(c.GraceUntilMs)
 	return t.result(), nil
+}
+
+// mayBeFromView reports whether FromView may have built the state. A running cluster always has a first group. In a state
+// from FromView that group is missing, or has no primary and is marked as restored.
+func (t *txn) mayBeFromView() bool {
+	first := t.Group(firstGroup)
+	if first == nil {
+		return true
+	}
+	return t.RestoredFromBackups() && first.Primary == ""
 }

@@ -32,70 +32,80 @@ func withoutNodes(g *atollpb.Group) *atollpb.Group {
 // adaptRestoredGroups adapts the groups and placements from a save to the new cluster. history identifies the saved data's log.
 // It returns the record of the group that had this log, from which the caller creates group 1.
 func (t *txn) adaptRestoredGroups(history string, atMs int64) (source *atollpb.Group) {
-	if source = t.Group(firstGroup); source != nil {
+	// The data belongs to the former group 1, unless another group knows its history.
+	source = t.Group(firstGroup)
+	if source != nil {
 		t.delete(tableGroups, source)
 	}
-	saved := uint32(firstGroup)
-	for _, g := range slices.Collect(t.Groups()) {
-		if knowsHistory(g, history) {
-			saved, source = g.Id, g
-			t.removeGroup(g)
+	savedID := uint32(firstGroup)
+	for _, group := range slices.Collect(t.Groups()) {
+		if knowsHistory(group, history) {
+			savedID = group.Id
+			source = group
+			t.removeGroup(group)
 			continue
 		}
-		g = clone(g)
-		g.Epoch, g.Restored.AtMs = t.index, atMs
-		if !AwaitsData(g) || !feature.RestoredGroups.EnabledAt(t.Format()) {
-			g.Restored = nil
+		group = clone(group)
+		group.Epoch, group.Restored.AtMs = t.index, atMs
+		if !AwaitsData(group) || !feature.RestoredGroups.EnabledAt(t.Format()) {
+			group.Restored = nil
 		}
-		t.putGroup(g)
+		t.putGroup(group)
 	}
-	for _, n := range slices.Collect(t.AllNamespaces()) {
-		if n.Placement == nil && saved == firstGroup && n.Reshard == nil {
+	for _, namespace := range slices.Collect(t.AllNamespaces()) {
+		if namespace.Placement == nil && savedID == firstGroup && namespace.Reshard == nil {
 			continue
 		}
-		next := clone(n)
-		shards := AllShards(n)
-		next.Placement, next.Reshard = t.restoredPlacement(shards[0], saved), nil
+		next := clone(namespace)
+		shards := AllShards(namespace)
+		next.Placement, next.Reshard = t.restoredPlacement(shards[0], savedID), nil
 		for i, s := range shards[1:] {
-			next.Shards[i].Placement = t.restoredPlacement(s, saved)
+			next.Shards[i].Placement = t.restoredPlacement(s, savedID)
 		}
 		t.putNamespace(next)
 	}
 	return source
 }
 
-// restoredPlacement returns a shard's placement in a new cluster whose group 1 has the data of the group saved.
-func (t *txn) restoredPlacement(s Shard, saved uint32) *atollpb.Placement {
+// restoredPlacement returns a shard's placement in a new cluster whose group 1 has the data of the former group savedID.
+func (t *txn) restoredPlacement(shard Shard, savedID uint32) *atollpb.Placement {
 	// Moves, stale copies and past owners belong to the history of the saved cluster.
-	was := cmp.Or(s.Placement, new(atollpb.Placement))
-	p := &atollpb.Placement{Owner: s.Owner(), PlacedBy: was.PlacedBy, Selector: was.Selector, State: was.State, RetiredMs: was.RetiredMs, RetiredBy: was.RetiredBy}
+	old := cmp.Or(shard.Placement, new(atollpb.Placement))
+	next := &atollpb.Placement{Owner: shard.Owner(), PlacedBy: old.PlacedBy, Selector: old.Selector, State: old.State, RetiredMs: old.RetiredMs, RetiredBy: old.RetiredBy}
 	switch {
-	case s.IsRoot() && p.State == placement.Unused:
-		return was
-	case p.Owner == saved:
-		p.Owner = firstGroup
-	case p.Owner == firstGroup: // The new group 1 has another group's rows. No copy has arrived by this revision.
-		p.PlacedBy = t.index
+	case shard.IsRoot() && next.State == placement.Unused:
+		return old
+	case next.Owner == savedID:
+		next.Owner = firstGroup
+	case next.Owner == firstGroup:
+		// The shard was in the former group 1, but the new group 1 has another group's rows. No copy was placed at
+		// this revision, so none that the node has counts as the shard's.
+		next.PlacedBy = t.index
 	}
-	if p.State == placement.Pending || p.State == placement.Unused { // Its split is abandoned.
-		p.State = placement.Unused
-		return placement.Discard(p, []uint32{p.Owner}, t.timeMs+RestoredGrace.Milliseconds(), t.revisionAndTime())
+	if next.State == placement.Pending || next.State == placement.Unused { // Its split is abandoned.
+		next.State = placement.Unused
+		return placement.Discard(next, []uint32{next.Owner}, t.timeMs+RestoredGrace.Milliseconds(), t.revisionAndTime())
 	}
 	// Without the original group 1, the newest copy can't be determined.
-	if saved == firstGroup && !isTombstone(s.Tenant) && feature.RestoredGroups.EnabledAt(t.Format()) {
-		if (s.Parent != 0 || !s.IsActive()) && was.Restored == nil { // A split counts as a move.
-			was = clone(was)
-			was.Restored = new(atollpb.RestoredPlacement)
+	if savedID == firstGroup && !isTombstone(shard.Tenant) && feature.RestoredGroups.EnabledAt(t.Format()) {
+		tookPartInSplit := shard.Parent != 0 || !shard.IsActive()
+		if tookPartInSplit && old.Restored == nil { // A split counts as a move.
+			old = clone(old)
+			old.Restored = new(atollpb.RestoredPlacement)
 		}
-		p.Restored = placement.AfterRestore(was)
+		next.Restored = placement.AfterRestore(old)
 	}
-	return p
+	return next
 }
 
 // validateRestoredData refuses a node that would become the primary of a waiting group without that group's data.
 func (c *RegisterNode) validateRestoredData(group *atollpb.Group) *Error {
 	switch {
-	case !AwaitsData(group), c.HasData && knowsHistory(group, c.DataHistoryID), !c.HasData && c.BeginEmpty:
+	case !AwaitsData(group):
+		return nil
+	case c.HasData && knowsHistory(group, c.DataHistoryID):
+		return nil
+	case !c.HasData && c.BeginEmpty:
 		return nil
 	case c.HasData:
 		return refuse(CodePrecondition, "data_history_id",

@@ -65,6 +65,7 @@ func (c *RestoreCluster) apply(t *txn) (Result, *Error) {
 	cluster = clone(cluster)
 	cluster.MetadataHistoryId = c.MetadataHistoryID
 	cluster.MetadataNodes = []*atollpb.MetadataNode{c.MetadataNode.record()}
+	// Groups may have been created since the backup, so higher ids than the recorded one may be in use.
 	cluster.LastGroupIdUnsure = feature.Groups.EnabledAt(t.Format())
 	cluster.Regions = regions
 	t.putCluster(cluster)

@@ -81,22 +81,22 @@ func (c *ChangeGroup) action() string {
 }
 
 func (c *ChangeGroup) apply(t *txn) (Result, *Error) {
-	group, r, err := t.failoverConfig(c.GroupID)
+	group, record, err := t.failoverConfig(c.GroupID)
 	if err != nil {
 		return Result{}, err
 	}
 	if c.Change.Kind == 0 {
 		return Result{}, refuse(CodeInvalid, "kind", "kind is 0, which is not a valid kind of change")
 	}
-	next, why := r.Apply(c.Change, t.index)
-	if why != nil {
-		return Result{}, refuseChange(group, c.Change.Member.Node, why)
+	next, reason := record.Apply(c.Change, t.index)
+	if reason != nil {
+		return Result{}, refuseChange(group, c.Change.Member.Node, reason)
 	}
-	if next.Revision == r.Revision {
+	if next.Revision == record.Revision {
 		return t.result(), nil
 	}
 	if t.Cluster().Regions.GetSwitching() != nil { // The second member may be in the other region, which is about to leave the set.
-		next.MinInSync = r.MinInSync
+		next.MinInSync = record.MinInSync
 	}
 	group = clone(group)
 	if c.Change.Kind == grouprules.Lead {
@@ -178,8 +178,10 @@ func (c *ConfigureGroup) labels() []SetLabel {
 func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
 	old := t.Group(c.GroupID)
 	// Labels and draining need no failover configuration, which a group without nodes lacks.
-	placementOnly := (len(c.labels()) > 0 || c.Draining != Unchanged) && c.MinInSync == 0 && c.FailoverAfterMs == 0 && c.Failover == Unchanged
-	_, r, err := t.failoverConfig(c.GroupID)
+	setsPlacement := len(c.labels()) > 0 || c.Draining != Unchanged
+	setsFailover := c.MinInSync != 0 || c.FailoverAfterMs != 0 || c.Failover != Unchanged
+	placementOnly := setsPlacement && !setsFailover
+	_, record, err := t.failoverConfig(c.GroupID)
 	if err != nil && (old == nil || !placementOnly) {
 		return Result{}, err
 	}
@@ -187,12 +189,12 @@ func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodeConflict, fieldRevision, "group %d was changed by another request at revision %d", old.Id, old.ModifiedRevision)
 	}
 	group := clone(old)
-	next, err := c.configure(r, t.index)
+	next, err := c.configure(record, t.index)
 	if err := cmp.Or(err, validateSwitch("draining", c.Draining), setLabels("group", &group.Labels, c.labels())); err != nil {
 		return Result{}, err
 	}
 	c.Draining.apply(&group.Draining)
-	if next.Revision != r.Revision {
+	if next.Revision != record.Revision {
 		t.putFailoverConfig(group, next)
 	} else if !proto.Equal(group, old) {
 		t.putGroup(group)
@@ -200,30 +202,33 @@ func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
 	return t.result(), nil
 }
 
-func (c *ConfigureGroup) configure(r grouprules.Record, revision uint64) (grouprules.Record, *Error) {
-	members := r.MinInSync
+// configure returns the record with the command's failover settings. Its revision is unchanged if they change nothing.
+func (c *ConfigureGroup) configure(record grouprules.Record, revision uint64) (grouprules.Record, *Error) {
+	minInSync := record.MinInSync
 	if c.MinInSync != 0 {
-		if err := c.validateMinInSync(r); err != nil {
-			return r, err
+		if err := c.validateMinInSync(record); err != nil {
+			return record, err
 		}
-		members = int(c.MinInSync)
+		minInSync = int(c.MinInSync)
 	}
-	next := r
+	next := record
 	if c.FailoverAfterMs != 0 {
-		if err := c.validateFailoverAfter(r.FailoverAfter); err != nil {
-			return r, err
+		if err := c.validateFailoverAfter(record.FailoverAfter); err != nil {
+			return record, err
 		}
 		next = next.SetFailoverAfter(time.Duration(c.FailoverAfterMs)*time.Millisecond, revision)
 	}
-	if members != r.MinInSync || c.MinInSync != 0 && !r.MinSet {
+	// Setting the automatic value explicitly is a change too, because the value then stops following the group's size.
+	pinsMinimum := c.MinInSync != 0 && !record.MinSet
+	if minInSync != record.MinInSync || pinsMinimum {
 		var err error
-		if next, err = next.Configure(members, next.FailoverAfter, revision); err != nil {
-			return r, refuse(CodeInvalid, "failover_after", "%s", err.Error())
+		if next, err = next.Configure(minInSync, next.FailoverAfter, revision); err != nil {
+			return record, refuse(CodeInvalid, "failover_after", "%s", err.Error())
 		}
 		next.MinSet = true
 	}
 	if err := validateSwitch("failover", c.Failover); err != nil {
-		return r, err
+		return record, err
 	}
 	if c.Failover != Unchanged {
 		next = next.SetFailover(c.Failover == On, revision)
@@ -246,9 +251,11 @@ func (c *ConfigureGroup) validateMinInSync(r grouprules.Record) *Error {
 }
 
 func (c *ConfigureGroup) validateFailoverAfter(current time.Duration) *Error {
-	least, reason := FailoverAfterMin, ""
+	least := FailoverAfterMin
+	reason := ""
 	if !c.MayLower {
-		least, reason = current, ": it can't be made shorter than it is now"
+		least = current
+		reason = ": it can't be made shorter than it is now"
 	}
 	if c.FailoverAfterMs < least.Milliseconds() || c.FailoverAfterMs > FailoverAfterMax.Milliseconds() {
 		return refuse(CodeInvalid, "failover_after", "failover_after must be between %s and %s%s", least, FailoverAfterMax, reason)
@@ -284,24 +291,24 @@ func (t *txn) registerMember(c *RegisterNode) {
 	group := t.GroupOfNode(c.NodeID)
 	node := grouprules.Node{Member: grouprules.Member{Node: c.NodeID, Incarnation: c.Incarnation, Boot: c.Boot}}
 	node.Standby = region.IsStandby(t.Cluster(), c.Region)
-	r, ok := grouprules.RecordOf(group)
+	record, hasRecord := grouprules.RecordOf(group)
 	switch {
-	case ok:
-		if i := slices.IndexFunc(r.Nodes, func(n grouprules.Node) bool { return n.Node == c.NodeID }); i >= 0 {
+	case hasRecord:
+		if i := slices.IndexFunc(record.Nodes, func(n grouprules.Node) bool { return n.Node == c.NodeID }); i >= 0 {
 			// Keep Follows, but reset Draining, so that a restarted node rejoins the in-sync set.
-			node.Follows = r.Nodes[i].Follows
+			node.Follows = record.Nodes[i].Follows
 		}
-		next := r.Register(node, t.index)
-		if next.Revision == r.Revision {
+		next := record.Register(node, t.index)
+		if next.Revision == record.Revision {
 			return
 		}
-		r = next
+		record = next
 	case c.Boot != "" && group.Primary == c.NodeID && c.DataEpoch <= group.Epoch:
-		r = t.initialFailoverConfig(group, node)
+		record = t.initialFailoverConfig(group, node)
 	default:
 		return
 	}
-	t.putFailoverConfig(group, r)
+	t.putFailoverConfig(group, record)
 }
 
 // initialFailoverConfig returns a group's initial failover configuration. The primary starts as the only member of the in-sync

@@ -12,8 +12,13 @@ import (
 // never block Apply.
 type FSM struct {
 	codec *codec
+	// state is the newest state. Applying a command builds the next State beside it and swaps the pointer, so readers
+	// need no lock, and never see half a command. There is one writer: the caller must not run Apply, Restore and
+	// Install concurrently.
 	state atomic.Pointer[State]
-	feed  *Feed
+	// feed has the recent changes. A change is added to it after state has it, so the feed is never ahead of the state
+	// while commands are applied.
+	feed *Feed
 }
 
 // New returns an FSM with an empty state.
@@ -39,7 +44,7 @@ func (f *FSM) Apply(index uint64, data []byte) (Outcome, error) {
 
 // ApplyInTerm is Apply for an entry of a Raft term. Unless term is 0, it also maintains the cluster's lineage.
 func (f *FSM) ApplyInTerm(index, term uint64, data []byte) (Outcome, error) {
-	p, err := f.codec.decode(data)
+	proposal, err := f.codec.decode(data)
 	if err != nil {
 		return Outcome{}, fmt.Errorf("apply index %d: %w", index, err)
 	}
@@ -49,16 +54,16 @@ func (f *FSM) ApplyInTerm(index, term uint64, data []byte) (Outcome, error) {
 	}
 	next := *state
 	next.applied = index
-	if outcome, known := state.LookupRequest(p.RequestID, p.Digest); known {
+	if outcome, known := state.LookupRequest(proposal.RequestID, proposal.Digest); known { // A retry gets the first attempt's result.
 		f.state.Store(&next)
 		return outcome, nil
 	}
-	if refusal := state.CheckToken(p.TokenID, p.TimeMs); refusal != nil {
+	if refusal := state.CheckToken(proposal.TokenID, proposal.TimeMs); refusal != nil {
 		f.state.Store(&next)
 		return Outcome{Refusal: refusal}, nil
 	}
-	t := state.beginTxn(index, p.TimeMs)
-	result, refusal := t.apply(p)
+	t := state.beginTxn(index, proposal.TimeMs)
+	result, refusal := t.apply(proposal)
 	if refusal != nil || !t.changed() {
 		f.state.Store(&next)
 		return Outcome{Result: result, Refusal: refusal}, nil
@@ -67,15 +72,14 @@ func (f *FSM) ApplyInTerm(index, term uint64, data []byte) (Outcome, error) {
 		return Outcome{}, fmt.Errorf("apply index %d: %w: %w", index, beyond(format), ErrUnknownCommand)
 	}
 	t.extendLineage(state.Cluster(), term, data)
-	if p.RequestID != "" {
-		r := &request{id: p.RequestID, digest: p.Digest, result: result}
-		next.requests = t.insertBounded(tableRequests, indexRevision, r, state.requests, RequestsMax)
+	if proposal.RequestID != "" {
+		remembered := &request{id: proposal.RequestID, digest: proposal.Digest, result: result}
+		next.requests = t.insertBounded(tableRequests, indexRevision, remembered, state.requests, RequestsMax)
 	}
-	// The end of a session is not audited, unless it revokes temporary tokens.
-	if c, ok := p.Command.(interface{ unaudited() bool }); !ok || !c.unaudited() || len(t.delta.RemovedTokens) > 0 {
-		next.audits = t.appendAuditRecord(state.audits, &p)
+	if isAudited(proposal.Command, t) {
+		next.audits = t.appendAuditRecord(state.audits, &proposal)
 	}
-	if t.narrowsAccess() { // A reader of the new state must find the note.
+	if t.narrowsAccess() { // This comes first, so that whoever sees the new state also finds it in Feed.NarrowedAccess.
 		f.feed.noteNarrowing(index)
 	}
 	next.revision, next.revoked, next.counts = index, t.revoked, t.counts
@@ -83,6 +87,16 @@ func (f *FSM) ApplyInTerm(index, term uint64, data []byte) (Outcome, error) {
 	f.state.Store(&next)
 	f.feed.append(t.delta)
 	return Outcome{Result: result}, nil
+}
+
+// isAudited reports whether a command that has changed the state in t gets an audit record. The end of a session
+// doesn't, unless it revokes temporary tokens.
+func isAudited(command Command, t *txn) bool {
+	optional, ok := command.(interface{ unaudited() bool })
+	if !ok || !optional.unaudited() {
+		return true
+	}
+	return len(t.delta.RemovedTokens) > 0
 }
 
 // Restore replaces the state with the content of a snapshot. After an error the old state remains. The buffer of recent

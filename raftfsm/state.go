@@ -12,12 +12,20 @@ import (
 // a record before changing it. State is safe for concurrent use.
 type State struct {
 	reader
+	// revision is the Raft index of the last command that changed something, and applied that of the last command of
+	// any kind. A refused, repeated or ineffective command advances only applied, so that data nodes get no new view
+	// for it. A snapshot's header has both.
 	revision uint64
 	applied  uint64
-	requests int // rows in the table of request ids
-	audits   int // rows in the audit table
-	revoked  int // rows in the table of revoked token hashes
-	counts   *namespaceCounts
+
+	// The tables of request ids, audit records and revoked token hashes are bounded: a full table drops its oldest row
+	// for each new one. These are their numbers of rows. A snapshot doesn't store them, so loadRecord counts the rows.
+	// A wrong count would make a restored node drop other rows than its peers.
+	requests int
+	audits   int
+	revoked  int
+
+	counts *namespaceCounts // Derived from the namespaces. It isn't stored either, and countNamespaces rebuilds it.
 }
 
 // Revision returns the Raft log index of the last command that changed the state, or 0 if the state is empty.
@@ -32,7 +40,7 @@ type reader struct {
 	db *tables.DB // Frozen in a State, and writable in a txn.
 }
 
-// DryRun is a dry run. It returns the result and the new state that c would produce if it were applied next, at timeMs
+// DryRun returns the result and the new state that c would produce if it were applied next, at timeMs
 // (Unix milliseconds). s is not changed. If the command is refused, the returned state is nil.
 func (s *State) DryRun(c Command, timeMs int64) (Result, *State, *Error) {
 	if refusal := s.checkFormat(c); refusal != nil {
@@ -203,7 +211,7 @@ func (r reader) Groups() iter.Seq[*atollpb.Group] {
 
 // LookupRequest looks up a request id that was already applied, and reports whether the state remembers it. The outcome is the
 // original result, or a refusal if the id was used for a different request.
-func (s *State) LookupRequest(requestID string, digest Digest) (Outcome, bool) {
+func (s *State) LookupRequest(requestID string, digest Digest) (outcome Outcome, known bool) {
 	if requestID == "" {
 		return Outcome{}, false
 	}
