@@ -75,7 +75,8 @@ func (t *txn) appendAuditRecord(n int, p *Proposal) int {
 	}
 	for _, c = range t.touched {
 		said = false
-		if compare("", c.before, c.after, false, say); !said {
+		compare("", c.before, c.after, false, say)
+		if !said {
 			compare("", c.before, c.after, true, say)
 		}
 	}

@@ -21,7 +21,8 @@ func subjectKeys(r *audit.Record) (keys []string) {
 		case "namespace", "restore":
 			add("namespace", c.ID)
 		case "token":
-			if add("token", c.ID); c.Field == "namespace_id" {
+			add("token", c.ID)
+			if c.Field == "namespace_id" {
 				add("namespace", cmp.Or(c.After, c.Before))
 			}
 		}

@@ -82,7 +82,8 @@ func (f *Feed) append(delta *atollpb.ViewFrame) {
 		f.base = f.deltas[0].Revision
 		f.bytes -= f.sizes[0]
 		f.deltas[0] = nil
-		f.deltas, f.sizes = f.deltas[1:], f.sizes[1:]
+		f.deltas = f.deltas[1:]
+		f.sizes = f.sizes[1:]
 	}
 	f.changed.Wake()
 }
@@ -90,7 +91,10 @@ func (f *Feed) append(delta *atollpb.ViewFrame) {
 func (f *Feed) reset(revision uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.base, f.deltas, f.sizes, f.bytes = revision, nil, nil, 0
+	f.base = revision
+	f.deltas = nil
+	f.sizes = nil
+	f.bytes = 0
 	f.narrowing = nil
 	f.changed.Wake()
 }

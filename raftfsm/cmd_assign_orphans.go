@@ -32,7 +32,8 @@ func (c *AssignNamespace) assignOrphans(t *txn, s Shard) *Error {
 			(known.Tenant == nil || known.Namespace == s.Namespace && known.Slots == l.Slots)
 		if i < len(c.Children) {
 			valid = valid && l.Slots.First == next && !kept[l.Shard] && uint64(l.Shard) != s.Namespace && (known.Tenant == nil || known.Placement.GetState() == placement.Unused)
-			next, kept[l.Shard] = l.Slots.Last+1, true
+			next = l.Slots.Last + 1
+			kept[l.Shard] = true
 		}
 		if !valid {
 			return refuse(CodeConflict, "children", "shard %d with the slots %v in group %d can't be a part of %v", l.Shard, l.Slots, l.Group, s)

@@ -107,7 +107,8 @@ func (c *InitCluster) apply(t *txn) (Result, *Error) {
 	}
 	t.putGroup(&atollpb.Group{Id: firstGroup})
 	result := t.result()
-	result.NamespaceID, result.TokenIDs = t.index, []string{c.AdminToken.ID}
+	result.NamespaceID = t.index
+	result.TokenIDs = []string{c.AdminToken.ID}
 	return result, nil
 }
 

@@ -153,7 +153,9 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 	}
 	formerFormat := t.Format()
 	cluster = clone(cluster)
-	cluster.ClusterId, cluster.MetadataHistoryId, cluster.CreatedMs = c.ClusterID, c.MetadataHistoryID, t.timeMs
+	cluster.ClusterId = c.ClusterID
+	cluster.MetadataHistoryId = c.MetadataHistoryID
+	cluster.CreatedMs = t.timeMs
 	cluster.MetadataNodes = []*atollpb.MetadataNode{c.MetadataNode.record()}
 	cluster.FormatVersion = formatField(max(c.FormatVersion, t.Format()))
 	// Drop the backup schedule. The original cluster may still write to that destination, and the logs of two clusters
@@ -175,7 +177,8 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 		PastHistories: []string{c.DataHistoryID},
 	}
 	if feature.RestoredGroups.EnabledAt(t.Format()) {
-		first.Labels, first.Restored = saved.GetLabels(), cmp.Or(saved.GetRestored(), &atollpb.RestoredGroup{})
+		first.Labels = saved.GetLabels()
+		first.Restored = cmp.Or(saved.GetRestored(), &atollpb.RestoredGroup{})
 	}
 	t.putGroup(first)
 	t.extendGracePeriods(c.GraceUntilMs)

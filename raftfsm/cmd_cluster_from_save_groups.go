@@ -46,7 +46,8 @@ func (t *txn) adaptRestoredGroups(history string, atMs int64) (source *atollpb.G
 			continue
 		}
 		group = clone(group)
-		group.Epoch, group.Restored.AtMs = t.index, atMs
+		group.Epoch = t.index
+		group.Restored.AtMs = atMs
 		if !AwaitsData(group) || !feature.RestoredGroups.EnabledAt(t.Format()) {
 			group.Restored = nil
 		}
@@ -58,7 +59,8 @@ func (t *txn) adaptRestoredGroups(history string, atMs int64) (source *atollpb.G
 		}
 		next := clone(namespace)
 		shards := AllShards(namespace)
-		next.Placement, next.Reshard = t.restoredPlacement(shards[0], savedID), nil
+		next.Placement = t.restoredPlacement(shards[0], savedID)
+		next.Reshard = nil
 		for i, s := range shards[1:] {
 			next.Shards[i].Placement = t.restoredPlacement(s, savedID)
 		}

@@ -222,7 +222,8 @@ func (c *ConfigureGroup) configure(record grouprules.Record, revision uint64) (g
 	pinsMinimum := c.MinInSync != 0 && !record.MinSet
 	if minInSync != record.MinInSync || pinsMinimum {
 		var err error
-		if next, err = next.Configure(minInSync, next.FailoverAfter, revision); err != nil {
+		next, err = next.Configure(minInSync, next.FailoverAfter, revision)
+		if err != nil {
 			return record, refuse(CodeInvalid, "failover_after", "%s", err.Error())
 		}
 		next.MinSet = true

@@ -169,7 +169,8 @@ func setPrimary(group *atollpb.Group, target *atollpb.Node) {
 	group.Replicas = slices.DeleteFunc(group.Replicas, func(id string) bool { return id == target.Id })
 	group.Replicas = append(group.Replicas, group.Primary)
 	slices.Sort(group.Replicas)
-	group.Primary, group.PrimaryIncarnation = target.Id, target.Incarnation
+	group.Primary = target.Id
+	group.PrimaryIncarnation = target.Incarnation
 	group.InSync = []string{target.Id}
 }
 
@@ -246,7 +247,8 @@ func (c *ForcePromotion) apply(t *txn) (Result, *Error) {
 		return t.result(), nil
 	}
 	setPrimary(group, t.Node(c.Target))
-	group.HistoryId, group.Epoch = c.NewHistoryID, t.index
+	group.HistoryId = c.NewHistoryID
+	group.Epoch = t.index
 	group.Epochs = []*atollpb.EpochStart{{Epoch: t.index, StartIndex: 1}}
 	t.putGroup(group)
 	return t.result(), nil

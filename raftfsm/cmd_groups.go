@@ -48,7 +48,8 @@ func (c *CreateGroup) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	cluster = clone(cluster)
-	cluster.LastGroupId, cluster.LastGroupIdUnsure = group.Id, false
+	cluster.LastGroupId = group.Id
+	cluster.LastGroupIdUnsure = false
 	t.putCluster(cluster)
 	t.putGroup(group)
 	return t.result(), nil
@@ -121,7 +122,8 @@ func (r reader) checkGroupUnused(id uint32) *Error {
 // node to join starts a new one.
 func (t *txn) removeLastPrimary(group *atollpb.Group) *Error {
 	if err := t.checkGroupUnused(group.Id); err != nil {
-		err.Field, err.Message = "node", "node \""+group.Primary+"\" is the last node of its group, and "+err.Message
+		err.Field = "node"
+		err.Message = "node \"" + group.Primary + "\" is the last node of its group, and " + err.Message
 		return err
 	}
 	t.forgetStaleCopies(group.Id)

@@ -198,7 +198,8 @@ func (c *RequestMoves) apply(t *txn) (Result, *Error) {
 
 func (c *RequestMoves) queueMove(t *txn, m MoveOrder) *Error {
 	s, refusal := t.activeShard(m.NamespaceID, 0)
-	if refusal = cmp.Or(refusal, validateText("reason", m.Reason, MoveReasonBytesMax)); refusal != nil {
+	refusal = cmp.Or(refusal, validateText("reason", m.Reason, MoveReasonBytesMax))
+	if refusal != nil {
 		return refusal
 	}
 	if s.Namespace == t.Cluster().DefaultNamespaceId {
@@ -275,7 +276,8 @@ func (c *SetMoveRate) encodeOrDecode(f *fields) {
 
 func (c *SetMoveRate) apply(t *txn) (Result, *Error) {
 	s, refusal := t.activeShard(c.NamespaceID, 0)
-	if refusal = cmp.Or(refusal, validateMoveRate(c.BytesPerSecond)); refusal != nil {
+	refusal = cmp.Or(refusal, validateMoveRate(c.BytesPerSecond))
+	if refusal != nil {
 		return Result{}, refusal
 	}
 	next, err := placement.SetRate(s.Placement, c.BytesPerSecond)

@@ -100,8 +100,11 @@ func (c *CreateNamespace) apply(t *txn) (Result, *Error) {
 // copySettings gives a restored copy the settings of its source. The copy is neither suspended nor read-only, and has no
 // labels, because they describe the purpose of the original.
 func copySettings(to, from *atollpb.Namespace) {
-	to.Durability, to.NotifyEvents, to.Eviction = from.Durability, from.NotifyEvents, from.Eviction
-	to.IgnoreSelect, to.ClusterMode = from.IgnoreSelect, from.ClusterMode
+	to.Durability = from.Durability
+	to.NotifyEvents = from.NotifyEvents
+	to.Eviction = from.Eviction
+	to.IgnoreSelect = from.IgnoreSelect
+	to.ClusterMode = from.ClusterMode
 	to.BroadcastEvents = from.BroadcastEvents
 	if from.Limits != nil {
 		to.Limits = proto.CloneOf(from.Limits)

@@ -139,8 +139,13 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 		node = &atollpb.Node{Id: c.NodeID, RegisteredRevision: t.index, RegisteredMs: t.timeMs}
 	}
 	node = clone(node)
-	node.Incarnation, node.RespAddr, node.ClusterAddr, node.Version = c.Incarnation, c.RESPAddr, c.ClusterAddr, c.Version
-	node.RespTlsAddr, node.KeySha256, node.DataEpoch = c.RESPTLSAddr, key, newer
+	node.Incarnation = c.Incarnation
+	node.RespAddr = c.RESPAddr
+	node.ClusterAddr = c.ClusterAddr
+	node.Version = c.Version
+	node.RespTlsAddr = c.RESPTLSAddr
+	node.KeySha256 = key
+	node.DataEpoch = newer
 	node.Zone = c.Zone
 	node.Region = c.Region
 	if !proto.Equal(node, t.Node(c.NodeID)) {
@@ -243,9 +248,11 @@ func (t *txn) putMembership(group *atollpb.Group, node *atollpb.Node, c *Registe
 		group = clone(group)
 		group.Record = nil
 		endHistory(group)
-		group.Primary, group.PrimaryIncarnation = c.NodeID, c.Incarnation
+		group.Primary = c.NodeID
+		group.PrimaryIncarnation = c.Incarnation
 		group.InSync = []string{c.NodeID}
-		group.HistoryId, group.Epoch = c.NewHistoryID, t.index
+		group.HistoryId = c.NewHistoryID
+		group.Epoch = t.index
 		group.Epochs = []*atollpb.EpochStart{{Epoch: t.index, StartIndex: 1}}
 		group.Promotion = nil
 		t.putGroup(group)

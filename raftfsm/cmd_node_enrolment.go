@@ -282,7 +282,8 @@ func (t *txn) bindNodeKey(nodeID string, key []byte, roles []atollpb.NodeRole, i
 	}
 	k := &atollpb.NodeKey{NodeId: nodeID, KeySha256: key, Roles: roles, EnrolledMs: t.timeMs, InviteId: invite.GetId(), GroupId: invite.GetGroupId()}
 	if sameKey {
-		k.AuthoritySha256, k.GroupId = old.AuthoritySha256, cmp.Or(k.GroupId, old.GroupId)
+		k.AuthoritySha256 = old.AuthoritySha256
+		k.GroupId = cmp.Or(k.GroupId, old.GroupId)
 	}
 	t.auditChange("node_key", nodeID, old, k)
 	t.insert(tableKeys, k)

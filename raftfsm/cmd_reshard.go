@@ -72,7 +72,8 @@ func (c *RequestReshard) apply(t *txn) (Result, *Error) {
 	if len(active) != int(c.From) || slices.ContainsFunc(c.Groups, func(g uint32) bool { return t.Group(g) == nil }) {
 		return Result{}, refuse(CodeConflict, "shards", "the groups, or the shards of namespace %q, have changed since the reshard was planned: try again", n.Name)
 	}
-	if n = clone(n); n.Reshard != nil { // This dismisses a failed split.
+	n = clone(n)
+	if n.Reshard != nil { // This dismisses a failed split.
 		placement.EndReshard(n, placement.Cancelled, "", t.revisionAndTime())
 	}
 	n.Reshard = &atollpb.Reshard{
@@ -99,7 +100,8 @@ func (c *RequestSplit) encodeOrDecode(f *fields) {
 
 func (c *RequestSplit) apply(t *txn) (Result, *Error) {
 	s, refusal := t.activeShard(uint64(c.Parent), 0)
-	if refusal = cmp.Or(refusal, t.checkShardIDs(c.Children)); refusal != nil {
+	refusal = cmp.Or(refusal, t.checkShardIDs(c.Children))
+	if refusal != nil {
 		return Result{}, refusal
 	}
 	reshard := s.Tenant.Reshard
@@ -143,7 +145,8 @@ func (c *UpdateReshard) action() string {
 
 func (c *UpdateReshard) apply(t *txn) (Result, *Error) {
 	n, refusal := t.activeNamespace(c.NamespaceID, 0)
-	if refusal = cmp.Or(refusal, validateMoveRate(c.BytesPerSecond)); refusal != nil {
+	refusal = cmp.Or(refusal, validateMoveRate(c.BytesPerSecond))
+	if refusal != nil {
 		return Result{}, refusal
 	}
 	switch state := n.Reshard.GetState(); {
@@ -158,7 +161,8 @@ func (c *UpdateReshard) apply(t *txn) (Result, *Error) {
 				t.putPlacement(s, next)
 			}
 		}
-		if n = clone(t.Namespace(n.Id)); n.Reshard.BytesPerSecond != c.BytesPerSecond {
+		n = clone(t.Namespace(n.Id))
+		if n.Reshard.BytesPerSecond != c.BytesPerSecond {
 			n.Reshard.BytesPerSecond = c.BytesPerSecond
 			t.putNamespace(n)
 		}

@@ -125,7 +125,8 @@ func (c *SetSignInRule) apply(t *txn) (Result, *Error) {
 	if proto.Equal(rule, old) { // A new revision would end the rule's sessions.
 		return t.result(), nil
 	}
-	rule.ModifiedRevision, cluster.SignInRules[i] = t.index, rule
+	rule.ModifiedRevision = t.index
+	cluster.SignInRules[i] = rule
 	t.auditChange(signInRuleRecord, c.Name, old, rule)
 	t.putCluster(cluster)
 	return t.result(), nil

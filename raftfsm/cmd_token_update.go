@@ -36,7 +36,10 @@ func (c *RotateToken) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodePrecondition, "token", "token %q has expired: create another", old.Id)
 	}
 	next := c.Token
-	next.Role, next.ExpiresMs, next.Rules, next.User = old.Role, old.ExpiresMs, old.Rules, old.User
+	next.Role = old.Role
+	next.ExpiresMs = old.ExpiresMs
+	next.Rules = old.Rules
+	next.User = old.User
 	next.endsWith = old.Origin.GetEndsWith()
 	next.exempt = old.Exempt
 	if next.Label == "" {

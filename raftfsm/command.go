@@ -233,7 +233,8 @@ func (c *codec) encode(p Proposal, format uint64) ([]byte, error) {
 		return nil, refuse(CodeInvalid, "actor", "actor must not contain a space")
 	}
 	if len(p.Actor)+1+len(p.Source) > ActorBytesMax {
-		p.Actor, p.Source = p.Actor[:min(len(p.Actor), ActorBytesMax)], ""
+		p.Actor = p.Actor[:min(len(p.Actor), ActorBytesMax)]
+		p.Source = ""
 	}
 	p.TokenID = tokenIDInFormat(p.TokenID, format)
 	version := e.newestVersion(format)
@@ -265,7 +266,8 @@ func (e entry) requiredFormat(c Command, version uint64) uint64 {
 	for version = max(version, 1); version < newest; version++ {
 		read := e.make()
 		f := &fields{buf: payload(c, version), reading: true, version: version}
-		if read.encodeOrDecode(f); f.checkFullyDecoded() == nil && bytes.Equal(payload(read, newest), want) {
+		read.encodeOrDecode(f)
+		if f.checkFullyDecoded() == nil && bytes.Equal(payload(read, newest), want) {
 			return e.needs[version-1]
 		}
 	}
@@ -323,7 +325,8 @@ func (e *envelope) encodeOrDecode(f *fields) {
 	}
 	if f.reading {
 		var from bool
-		if e.proposal.Actor, e.proposal.Source, from = strings.Cut(who, " "); from && e.proposal.Source == "" {
+		e.proposal.Actor, e.proposal.Source, from = strings.Cut(who, " ")
+		if from && e.proposal.Source == "" {
 			f.fail() // a trailing space would be a second encoding of the same value
 		}
 	}

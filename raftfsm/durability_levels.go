@@ -29,7 +29,8 @@ func (t *txn) checkDurabilityAvailable(group uint32, field string, d atollpb.Dur
 		return refuse(CodeInvalid, field, "durability replicated and durable are not available in this version: use async or local")
 	}
 	if _, _, err := t.failoverConfig(group); err != nil {
-		err.Field, err.Message = field, "the durabilities replicated and durable are not available yet: "+err.Message
+		err.Field = field
+		err.Message = "the durabilities replicated and durable are not available yet: " + err.Message
 		return err
 	}
 	return nil

@@ -47,7 +47,8 @@ func (f *fields) u64(v *uint64) {
 		*v = 0
 		return
 	}
-	*v, f.buf = x, f.buf[n:]
+	*v = x
+	f.buf = f.buf[n:]
 }
 
 func (f *fields) i64(v *int64) {
@@ -137,7 +138,8 @@ func optionalList[T any](f *fields, v **[]T, element func(*T)) {
 	if *v != nil {
 		items = **v
 	}
-	if list(f, &items, element); f.reading && len(items) > 0 {
+	list(f, &items, element)
+	if f.reading && len(items) > 0 {
 		*v = &items
 	}
 }

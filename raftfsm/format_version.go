@@ -72,7 +72,8 @@ func beyond(format uint64) error {
 // CheckFormatReadable returns an error if the cluster's format version is above newest, the highest version that the node can read. A
 // newest of 0 means 1.
 func (r reader) CheckFormatReadable(nodeID string, newest uint64) *Error {
-	if newest = max(newest, 1); newest >= r.Format() {
+	newest = max(newest, 1)
+	if newest >= r.Format() {
 		return nil
 	}
 	return refuse(CodeUpgradePending, "format_version",

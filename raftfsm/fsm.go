@@ -82,7 +82,9 @@ func (f *FSM) ApplyInTerm(index, term uint64, data []byte) (Outcome, error) {
 	if t.narrowsAccess() { // This comes first, so that whoever sees the new state also finds it in Feed.NarrowedAccess.
 		f.feed.noteNarrowing(index)
 	}
-	next.revision, next.revoked, next.counts = index, t.revoked, t.counts
+	next.revision = index
+	next.revoked = t.revoked
+	next.counts = t.counts
 	next.reader = t.commit()
 	f.state.Store(&next)
 	f.feed.append(t.delta)

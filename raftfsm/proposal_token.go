@@ -130,7 +130,8 @@ func (e *envelope) encodeOrDecodePrefix(f *fields) {
 		return
 	}
 	f.u64(new(uint64(tokenPrefixID)))
-	if f.str(&e.proposal.TokenID); e.proposal.TokenID == "" { // a second encoding of a proposal without a token
+	f.str(&e.proposal.TokenID)
+	if e.proposal.TokenID == "" { // a second encoding of a proposal without a token
 		f.fail()
 	}
 }

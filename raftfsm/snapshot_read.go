@@ -86,7 +86,8 @@ func (s *State) loadRecord(db *tables.DB, kind byte, payload []byte) error {
 	case recordHeader:
 		var h snapshotHeader
 		err := decodeOwn(payload, &h)
-		s.revision, s.applied = h.revision, h.applied
+		s.revision = h.revision
+		s.applied = h.applied
 		return err
 	case recordCluster:
 		return loadMessage(db, tableCluster, payload, &atollpb.ClusterInfo{})

@@ -56,8 +56,10 @@ func (s *State) DryRun(c Command, timeMs int64) (Result, *State, *Error) {
 		return Result{}, nil, refusal
 	}
 	next := *s
-	next.revoked, next.counts = t.revoked, t.counts
-	if next.applied = t.index; t.changed() {
+	next.revoked = t.revoked
+	next.counts = t.counts
+	next.applied = t.index
+	if t.changed() {
 		next.revision = t.index
 	}
 	next.reader = t.commit()

@@ -70,7 +70,8 @@ func (t *txn) originOfNewToken(n NewToken) *atollpb.TokenOrigin {
 		if origin.Person != "" && !n.fromHash { // Two people know the secret.
 			origin.Incomplete = true
 		}
-		origin.Person, origin.Subject = former.Person, former.Subject
+		origin.Person = former.Person
+		origin.Subject = former.Subject
 	}
 	origin.EndsWith = n.endsWith
 	if origin.Person == "" && origin.EndsWith == "" && !origin.Incomplete {

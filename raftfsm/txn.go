@@ -111,7 +111,8 @@ func (t *txn) putCluster(c *atollpb.ClusterInfo) {
 }
 
 func (t *txn) putNamespace(n *atollpb.Namespace) {
-	n.ModifiedRevision, n.ModifiedMs = t.index, t.timeMs
+	n.ModifiedRevision = t.index
+	n.ModifiedMs = t.timeMs
 	old := t.Namespace(n.Id)
 	t.auditChange("namespace", number(n.Id), old, n)
 	t.noteNameChange(old, n)

@@ -100,7 +100,8 @@ func (m *Member) notifyAck(before, after ackProgress, barriers []*atollpb.ReadBa
 	src := m.source
 	src.mu.Lock()
 	defer src.mu.Unlock()
-	if newest := m.newestGroup(); newest != src.acked.group || before.staged != after.staged {
+	newest := m.newestGroup()
+	if newest != src.acked.group || before.staged != after.staged {
 		src.acked.group = newest
 		src.acked.wakeAll()
 		return

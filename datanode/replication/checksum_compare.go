@@ -103,7 +103,8 @@ func (c *comparer) compareNextRange(ctx context.Context) {
 		return
 	}
 	if s != c.store {
-		c.store, c.from = s, nil
+		c.store = s
+		c.from = nil
 	} else if last != nil && !last.sent.Load() { // Every follower was already past the request's index, so repeat the range.
 		c.from = last.request.GetFrom()
 	}
@@ -309,7 +310,8 @@ func (d *differences) compare(m *Member, request *atollpb.Comparison, mine, thei
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(request.GetFrom()) == 0 {
-		d.last, d.round = d.round, 0
+		d.last = d.round
+		d.round = 0
 	}
 	d.compared++
 	if rows && counters {
@@ -353,5 +355,7 @@ func (d *differences) counts() (compared uint64, differing int) {
 func (d *differences) reset() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.round, d.last, d.description = 0, 0, ""
+	d.round = 0
+	d.last = 0
+	d.description = ""
 }

@@ -82,7 +82,8 @@ func waitForEntry(ctx context.Context, s *store.Store, at *atollpb.Position) err
 	if err := s.Log().Wait(ctx, at.GetIndex()); err != nil {
 		return err
 	}
-	if log := s.Log().EpochSummary(); log.History != at.GetHistoryId() || log.End().Epoch != at.GetEpoch() {
+	log := s.Log().EpochSummary()
+	if log.History != at.GetHistoryId() || log.End().Epoch != at.GetEpoch() {
 		return status.Error(codes.FailedPrecondition, "this node's log differs from the primary's")
 	}
 	return nil

@@ -58,7 +58,8 @@ func decide(primary sourceState, hello *atollpb.SinkHello) *atollpb.FollowDecisi
 	}
 	cut, why := cutOf(primary, hello, end)
 	if why != "" {
-		decision.Diverged, decision.Reason = true, why
+		decision.Diverged = true
+		decision.Reason = why
 		return decision
 	}
 	next := written.GetIndex() + 1
@@ -72,7 +73,8 @@ func decide(primary sourceState, hello *atollpb.SinkHello) *atollpb.FollowDecisi
 	}
 	decision.Action = atollpb.FollowAction_FOLLOW_ACTION_CONTINUE
 	if cut != nil {
-		decision.Action, decision.CutIndex = atollpb.FollowAction_FOLLOW_ACTION_CUT, *cut
+		decision.Action = atollpb.FollowAction_FOLLOW_ACTION_CUT
+		decision.CutIndex = *cut
 		decision.Reason = fmt.Sprintf("the logs differ after entry %d", *cut)
 	}
 	return decision

@@ -76,7 +76,10 @@ func (m *Member) stopFollowing() {
 		m.cfg.Logger.Warn("the stream from the primary ended with an error", "err", err)
 	}
 	m.follow = nil
-	m.updateStatus(func(s *Status) { s.SourceUp, s.Syncing = false, false })
+	m.updateStatus(func(s *Status) {
+		s.SourceUp = false
+		s.Syncing = false
+	})
 }
 
 func (m *Member) followerDone() <-chan error {
@@ -227,7 +230,8 @@ func (f *follower) runStream(ctx context.Context) error {
 			pause := f.damageBackoff.Next()
 			f.m.cfg.Logger.Error("the data from the last full sync is damaged; check the primary's data with `atoll debug verify`",
 				"primary", f.primary, "next_sync_in", pause)
-			if f.waitBeforeReconnect(ctx, pause, f.primaryAddress()); ctx.Err() != nil {
+			f.waitBeforeReconnect(ctx, pause, f.primaryAddress())
+			if ctx.Err() != nil {
 				return ctx.Err()
 			}
 		}
@@ -289,9 +293,11 @@ func (f *follower) buildHello(ctx context.Context, s *store.Store) *atollpb.Sink
 		hello.Epoch = max(hello.Epoch, log.LastEpoch)
 		self, vote, _, _ := f.m.votes.state()
 		hello.Epoch = max(hello.Epoch, vote.Promised)
-		hello.Member, hello.Epochs = self.Proto(), group.StartMessages(s.Log().EpochSummary().Epochs)
+		hello.Member = self.Proto()
+		hello.Epochs = group.StartMessages(s.Log().EpochSummary().Epochs)
 		hello.WrittenSum = lost.EntryChecksum(ctx, s, log.Last)
-		if hello.AppliedSum = hello.WrittenSum; applied.Index != log.Last {
+		hello.AppliedSum = hello.WrittenSum
+		if applied.Index != log.Last {
 			hello.AppliedSum = lost.EntryChecksum(ctx, s, applied.Index)
 		}
 	}
@@ -370,7 +376,8 @@ func (f *follower) applyCatchUpDecision(ctx context.Context, cancel context.Canc
 	default:
 		return fmt.Errorf("refused by %s: %s", f.primary, decision.GetReason())
 	}
-	f.epoch, f.source = decision.GetEpoch(), group.MemberOf(decision.GetSource())
+	f.epoch = decision.GetEpoch()
+	f.source = group.MemberOf(decision.GetSource())
 	if f.staged == nil {
 		f.enforceBarriers(s, decision.GetBarriers())
 		f.m.blocked.Store(nil)
@@ -379,6 +386,9 @@ func (f *follower) applyCatchUpDecision(ctx context.Context, cancel context.Canc
 	if err := f.persistFollowedPrimary(); err != nil {
 		return err
 	}
-	f.m.updateStatus(func(st *Status) { st.SourceUp, st.Heard = true, f.m.cfg.Now() })
+	f.m.updateStatus(func(st *Status) {
+		st.SourceUp = true
+		st.Heard = f.m.cfg.Now()
+	})
 	return f.receive(ctx, cancel, stream, s, decision)
 }

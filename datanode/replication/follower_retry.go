@@ -33,11 +33,13 @@ type streamBackoff struct{ retry.Backoff }
 // delayAfter returns the pause after a stream that ended with err. A stream that lasted longer than the longest pause resets
 // the backoff. idle is how long the primary keeps an unused checkpoint.
 func (b *streamBackoff) delayAfter(err error, lasted, idle time.Duration) time.Duration {
-	b.Min, b.Max = followBackoffMin, followBackoffMax
+	b.Min = followBackoffMin
+	b.Max = followBackoffMax
 	_, noSpace := errors.AsType[spaceError](err)
 	switch {
 	case noSpace: // Frequent requests would keep the checkpoint alive, which fills the primary's disk.
-		b.Min, b.Max = 2*idle, spaceBackoffMax*idle
+		b.Min = 2 * idle
+		b.Max = spaceBackoffMax * idle
 	case errors.Is(err, store.ErrDiskFull), errors.Is(err, store.ErrLost):
 		b.Max = fullBackoffMax
 	}

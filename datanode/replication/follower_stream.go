@@ -253,7 +253,8 @@ func (in *receiver) handleComparison(h *atollpb.SourceHeartbeat) {
 		in.mu.Unlock()
 		in.comparer.lastRequest = h.GetCompare()
 	}
-	if request, result := in.comparer.lastRequest, h.GetCompared(); result != nil && result.GetId() == request.GetId() {
+	request, result := in.comparer.lastRequest, h.GetCompared()
+	if result != nil && result.GetId() == request.GetId() {
 		select {
 		case in.comparer.primaryResults <- rangeDigest{request, result}:
 		default: // The comparer has not consumed the previous result yet, so drop this one.
@@ -280,7 +281,8 @@ func (in *receiver) applyLimit() (index, neededRevision uint64) {
 	index = log.Committed
 	// During a full sync, the checkpoint may contain rows of all entries up to ToIndex, so apply those entries even if
 	// they are uncommitted. No client reads the downloaded store yet.
-	if staged := in.f.staged; staged != nil && staged.store == in.store {
+	staged := in.f.staged
+	if staged != nil && staged.store == in.store {
 		index = max(index, staged.header.GetToIndex())
 	}
 	index = min(index, log.Last)

@@ -291,7 +291,8 @@ func (t *download) handleHeader(h *atollpb.SnapshotHeader) error {
 			return localError(err)
 		}
 		f.m.fullSyncs.started.Add(1)
-		f.staged.header, t.have = h, nil
+		f.staged.header = h
+		t.have = nil
 		if err := f.writeManifest(); err != nil {
 			return err
 		}
@@ -328,7 +329,8 @@ func checkHeader(h *atollpb.SnapshotHeader) (total uint64, err error) {
 			return 0, fmt.Errorf("%w: the snapshot has the invalid file name %q", errWire, name)
 		}
 		seen[name] = true
-		if total += size; size > math.MaxInt64 || total > math.MaxInt64 {
+		total += size
+		if size > math.MaxInt64 || total > math.MaxInt64 {
 			return 0, fmt.Errorf("%w: the source sent an invalid size for the full sync's file %q: %d bytes", errWire, name, size)
 		}
 	}

@@ -67,12 +67,16 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 		f.m.uncommitted.Store(mark)
 	}
 	old, oldNumber := f.m.current.Swap(s), f.m.number
-	f.m.number, f.staged, f.installed = n, nil, s
+	f.m.number = n
+	f.staged = nil
+	f.installed = s
 	f.m.uncommitted.Store(mark)
 	f.m.blocked.Store(nil)
 	f.m.differences.reset()
 	f.m.updateStatus(func(st *Status) {
-		st.State, st.Note, st.Syncing = atollpb.NodeState_NODE_STATE_SERVING, "", false
+		st.State = atollpb.NodeState_NODE_STATE_SERVING
+		st.Note = ""
+		st.Syncing = false
 	})
 	f.m.fullSyncs.ended.Add(1)
 	f.m.cfg.Logger.Info("the full sync is done", "generation", n, "index", s.Applied().Index, "min_revision", s.Applied().MinRevision)
@@ -85,7 +89,8 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 // closeReplacedStore closes a store that a full sync has replaced, after its last transaction has ended, and deletes its files.
 func (m *Member) closeReplacedStore(old *store.Store, number uint64) {
 	err := old.Close()
-	if err = errors.Join(err, m.disk.Remove(number)); err != nil {
+	err = errors.Join(err, m.disk.Remove(number))
+	if err != nil {
 		m.cfg.Logger.Error("remove the old generation", "generation", number, "err", err)
 	}
 }

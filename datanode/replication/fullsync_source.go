@@ -175,7 +175,8 @@ func (m *Member) makeCheckpoint(ctx context.Context, s *store.Store) (*checkpoin
 	slices.Sort(names)
 	for _, name := range names {
 		info, statErr := m.cfg.FS.Stat(m.cfg.FS.PathJoin(dir, name))
-		if err = errors.Join(err, statErr); err != nil {
+		err = errors.Join(err, statErr)
+		if err != nil {
 			break
 		}
 		c.header.Files = append(c.header.Files, &atollpb.SnapshotFile{Name: name, Size: uint64(info.Size())})

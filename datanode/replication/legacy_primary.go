@@ -143,7 +143,9 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 	if p != nil {
 		s.StopWrites(store.Quiesced)
 		m.updateStatus(func(st *Status) {
-			st.State, st.Note, st.Quiesced = atollpb.NodeState_NODE_STATE_SERVING, "writes are paused for the promotion of "+p.GetTarget(), p.GetRevision()
+			st.State = atollpb.NodeState_NODE_STATE_SERVING
+			st.Note = "writes are paused for the promotion of " + p.GetTarget()
+			st.Quiesced = p.GetRevision()
 		})
 		return nil
 	}
@@ -152,7 +154,9 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 		s.ResumeAsPrimary()
 	}
 	m.updateStatus(func(st *Status) {
-		st.State, st.Note, st.Quiesced = atollpb.NodeState_NODE_STATE_SERVING, "", 0
+		st.State = atollpb.NodeState_NODE_STATE_SERVING
+		st.Note = ""
+		st.Quiesced = 0
 	})
 	m.purgeDeletedNamespaces(s, v)
 	return nil

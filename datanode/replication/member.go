@@ -123,7 +123,8 @@ func NewMember(c Config) *Member {
 	m.rolledBack = job.ErrRolledBack.Error()
 	began := time.Now()
 	// The clock starts at 1, because 0 means "never".
-	m.votes.disk, m.votes.clock = m.disk, func() time.Duration { return time.Since(began) + 1 }
+	m.votes.disk = m.disk
+	m.votes.clock = func() time.Duration { return time.Since(began) + 1 }
 	m.status = Status{State: atollpb.NodeState_NODE_STATE_LOADING, Note: "starting"}
 	m.stopping, m.announceStop = context.WithCancel(context.Background())
 	m.reconcile = make(chan struct{})
@@ -157,7 +158,8 @@ func (m *Member) Store() *store.Store { return m.current.Load() }
 // BlockedReason returns the reason why the node must not serve its data, or nil if it may.
 func (m *Member) BlockedReason() *string {
 	why := cmp.Or(m.diskHealth.blocked.Load(), m.blocked.Load())
-	if mark := m.uncommitted.Load(); why == nil && mark != nil {
+	mark := m.uncommitted.Load()
+	if why == nil && mark != nil {
 		return &mark.reason
 	}
 	return why
@@ -165,7 +167,8 @@ func (m *Member) BlockedReason() *string {
 
 // BlockedError is BlockedReason as an error. It is job.ErrRolledBack if the node is a primary whose disk may be an older copy.
 func (m *Member) BlockedError() error {
-	switch why := m.BlockedReason(); why {
+	why := m.BlockedReason()
+	switch why {
 	case nil:
 		return nil
 	case &m.rolledBack:
@@ -188,8 +191,10 @@ func (m *Member) Status() Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	st := m.status
-	if why := m.BlockedReason(); why != nil && st.State == atollpb.NodeState_NODE_STATE_SERVING {
-		st.State, st.Note = atollpb.NodeState_NODE_STATE_LOADING, *why
+	why := m.BlockedReason()
+	if why != nil && st.State == atollpb.NodeState_NODE_STATE_SERVING {
+		st.State = atollpb.NodeState_NODE_STATE_LOADING
+		st.Note = *why
 	}
 	return st
 }
@@ -201,7 +206,10 @@ func (m *Member) updateStatus(f func(s *Status)) {
 }
 
 func (m *Member) setState(state atollpb.NodeState, note string) {
-	m.updateStatus(func(s *Status) { s.State, s.Note = state, note })
+	m.updateStatus(func(s *Status) {
+		s.State = state
+		s.Note = note
+	})
 }
 
 // Open opens the store that the node was last serving, if any.
@@ -407,7 +415,8 @@ func (m *Member) expulsionReason(p Placement, v *tenant.View) string {
 	if p.Revision == 0 || v == nil || v.Revision() < p.Revision {
 		return ""
 	}
-	switch node := v.Node(m.cfg.NodeID); {
+	node := v.Node(m.cfg.NodeID)
+	switch {
 	case node == nil:
 		return "this node was removed from the cluster: restart it to join again"
 	case node.GetIncarnation() != m.cfg.Incarnation:
@@ -418,14 +427,19 @@ func (m *Member) expulsionReason(p Placement, v *tenant.View) string {
 
 // stopServing makes the node stop serving clients, following and leading.
 func (m *Member) stopServing(why string) {
-	if previous := m.blocked.Swap(&why); previous == nil || *previous != why {
+	previous := m.blocked.Swap(&why)
+	if previous == nil || *previous != why {
 		m.cfg.Logger.Error("stopped serving", "reason", why)
 	}
 	m.stopFollowing()
 	m.stepDown()
 	m.blocked.Store(&why) // The follower may have cleared blocked before it stopped.
 	m.roundBlock = &why
-	m.updateStatus(func(s *Status) { s.State, s.Note, s.Quiesced = atollpb.NodeState_NODE_STATE_LOADING, why, 0 })
+	m.updateStatus(func(s *Status) {
+		s.State = atollpb.NodeState_NODE_STATE_LOADING
+		s.Note = why
+		s.Quiesced = 0
+	})
 }
 
 func (m *Member) shutdown() {

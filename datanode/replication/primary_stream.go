@@ -104,7 +104,8 @@ func (o *source) promote(s *store.Store) {
 	if o.store == s || o.closed {
 		return
 	}
-	o.store, o.demoted = s, make(chan struct{})
+	o.store = s
+	o.demoted = make(chan struct{})
 	s.SetAppendListener(o.entryAppended)
 	o.m.barriers.Lift(s.Applied().Index)
 	o.promoted.Wake()
@@ -214,7 +215,8 @@ func (m *Member) ServeFollower(stream followStream) error {
 		if hello.GetRestarted() {
 			r.forgive(hello.GetNodeId())
 		}
-		d.Source, d.Asked = r.self.Proto(), int64(r.clock())
+		d.Source = r.self.Proto()
+		d.Asked = int64(r.clock())
 	}
 	if d.GetAction() != atollpb.FollowAction_FOLLOW_ACTION_CONTINUE {
 		d.Group = m.placement().Group
@@ -230,9 +232,11 @@ func (m *Member) ServeFollower(stream followStream) error {
 		return nil
 	}
 	k := &followerState{nodeID: hello.GetNodeId(), disk: diskOf(hello), member: group.MemberOf(hello.GetMember()), demoted: demoted, heard: m.cfg.Now()}
-	k.ack.AppliedIndex, k.ack.ViewRevision = hello.GetAppliedIndex(), hello.GetViewRevision()
+	k.ack.AppliedIndex = hello.GetAppliedIndex()
+	k.ack.ViewRevision = hello.GetViewRevision()
 	// The follower counts as loading until its first acknowledgement.
-	k.sentinelAddr, k.ack.Loading = hello.GetSentinelAddr(), true
+	k.sentinelAddr = hello.GetSentinelAddr()
+	k.ack.Loading = true
 	if hello.GetReadBarriers() {
 		k.barriers.queued = make(chan struct{}, 1)
 	}
@@ -286,7 +290,8 @@ func (m *Member) decideCatchUp(ctx context.Context, s *store.Store, hello *atoll
 		st, applied := s.Log().State(), s.Applied()
 		state := sourceState{log: knownLog(s.Log().EpochSummary(), m.placement().Group), epoch: applied.Epoch, first: st.First, acked: taken}
 		state.written = lost.EntryChecksum(ctx, s, hello.GetWritten().GetIndex())
-		if state.applied = state.written; hello.GetAppliedIndex() != hello.GetWritten().GetIndex() {
+		state.applied = state.written
+		if hello.GetAppliedIndex() != hello.GetWritten().GetIndex() {
 			state.applied = lost.EntryChecksum(ctx, s, hello.GetAppliedIndex())
 		}
 		d := decide(state, hello)
@@ -345,10 +350,14 @@ func (k *followerState) receiveAcks(m *Member, stream followStream) {
 			before := k.progress()
 			k.staged = a.GetStaged() || r != nil && a.GetEpoch() == 0
 			k.barriers.confirmed.RaiseAll(a.GetBarriers())
-			k.ack.WrittenIndex, k.ack.SyncedIndex = a.GetWrittenIndex(), a.GetSyncedIndex()
-			k.ack.AppliedIndex, k.ack.ViewRevision = a.GetAppliedIndex(), a.GetViewRevision()
+			k.ack.WrittenIndex = a.GetWrittenIndex()
+			k.ack.SyncedIndex = a.GetSyncedIndex()
+			k.ack.AppliedIndex = a.GetAppliedIndex()
+			k.ack.ViewRevision = a.GetViewRevision()
 			k.ack.ReachedMs = a.GetReachedMs()
-			k.ack.Loading, k.ack.Stopping, k.heard = a.GetLoading(), a.GetStopping(), m.cfg.Now()
+			k.ack.Loading = a.GetLoading()
+			k.ack.Stopping = a.GetStopping()
+			k.heard = m.cfg.Now()
 			after := k.progress()
 			k.mu.Unlock()
 			advanced := r != nil && r.recordAck(k.member, a)

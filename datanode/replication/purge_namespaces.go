@@ -32,7 +32,8 @@ func (m *Member) purgeDeletedNamespaces(s *store.Store, v *tenant.View) {
 			continue
 		}
 		if err := purgeShards(s, n); err != nil {
-			if m.unpurged = true; !failed {
+			m.unpurged = true
+			if !failed {
 				m.cfg.Logger.Warn("can't purge a deleted namespace yet; retrying", "namespace_id", n.ID, "err", err)
 			}
 			return

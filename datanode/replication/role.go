@@ -31,7 +31,8 @@ func (m *Member) applyGroupRecord(ctx context.Context, placed Placement, record 
 		return nil
 	}
 	m.stopFollowing()
-	if leader := m.leader.Load(); leader != nil && leader.epoch == record.Epoch {
+	leader := m.leader.Load()
+	if leader != nil && leader.epoch == record.Epoch {
 		if leader.unconfirmed && len(record.Nodes) > 1 {
 			return m.requestElection(record)
 		}

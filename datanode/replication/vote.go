@@ -109,7 +109,8 @@ func (b *voteStore) open(cfg *Config, lost bool) error {
 		return fmt.Errorf("read %s: %w", voteFile, err)
 	default:
 		intact := false
-		if note, intact, err = parseVote(raw); err != nil {
+		note, intact, err = parseVote(raw)
+		if err != nil {
 			return err
 		}
 		lost = lost || !intact
@@ -120,7 +121,8 @@ func (b *voteStore) open(cfg *Config, lost bool) error {
 	if lost {
 		note.Losses++
 	}
-	b.machine, b.losses = machine, note.Losses
+	b.machine = machine
+	b.losses = note.Losses
 	b.self = group.Member{Node: cfg.NodeID, Incarnation: cfg.Incarnation, Boot: machine}
 	if note.Losses > 0 {
 		b.self.Boot = fmt.Sprintf("%s+%d", machine, note.Losses)

@@ -76,7 +76,8 @@ func readHeader(f vfs.FS, path string) (segmentHeader, error) {
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}
-	if err = errors.Join(err, file.Close()); err != nil {
+	err = errors.Join(err, file.Close())
+	if err != nil {
 		return segmentHeader{}, err
 	}
 	return decodeSegmentHeader(b[:n])
@@ -105,7 +106,9 @@ func (l *Files) Spans(ctx context.Context) ([]Span, error) {
 				span.FromMS = e.TimeMS
 			}
 			// The last two segments are always read to the end, because the very last segment may be empty.
-			if span.Last, span.ToMS = e.Index, e.TimeMS; whole && i+2 < len(l.segs) {
+			span.Last = e.Index
+			span.ToMS = e.TimeMS
+			if whole && i+2 < len(l.segs) {
 				return errStopReading
 			}
 			return nil
@@ -113,7 +116,8 @@ func (l *Files) Spans(ctx context.Context) ([]Span, error) {
 		if err != nil && !errors.Is(err, errStopReading) {
 			return nil, err
 		}
-		if joined = whole; whole {
+		joined = whole
+		if whole {
 			span.Last = l.segs[i+1].firstIndex - 1
 		} else if i+1 < len(l.segs) {
 			joined = span.Last+1 == l.segs[i+1].firstIndex
@@ -202,7 +206,8 @@ func (s *segmentFile) read(ctx context.Context, f vfs.FS, last uint64, take func
 			return ignoreEOF(err)
 		}
 		size := int64(binary.LittleEndian.Uint32(rec[4:])) + RecordHeader
-		if left -= size; left < 0 || size > RecordHeader+MaxBody {
+		left -= size
+		if left < 0 || size > RecordHeader+MaxBody {
 			return nil
 		}
 		rec = slices.Grow(rec, int(size)-RecordHeader)[:size]

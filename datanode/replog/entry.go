@@ -113,8 +113,13 @@ func (e *Entry) Decode(body []byte) error {
 		return fmt.Errorf("%w: unknown kind %d", ErrCorrupt, body[0])
 	}
 	f := func(i int) uint64 { return binary.LittleEndian.Uint64(body[1+8*i:]) }
-	e.Epoch, e.Index, e.MinRevision, e.CommitIndex = f(0), f(1), f(2), f(3)
-	e.TimeMS, e.Versions, e.Subject = int64(f(4)), f(5), f(6)
+	e.Epoch = f(0)
+	e.Index = f(1)
+	e.MinRevision = f(2)
+	e.CommitIndex = f(3)
+	e.TimeMS = int64(f(4))
+	e.Versions = f(5)
+	e.Subject = f(6)
 	d := decoder{b: body[bodyFixed:]}
 	note := d.uvarint()
 	if note > uint64(len(d.b)) {
@@ -123,7 +128,8 @@ func (e *Entry) Decode(body []byte) error {
 	if e.Kind == KindEpoch && note > historyMax {
 		return fmt.Errorf("%w: the history id is %d bytes long, and the maximum is %d", ErrCorrupt, note, historyMax)
 	}
-	e.Note, d.b = d.b[:note], d.b[note:]
+	e.Note = d.b[:note]
+	d.b = d.b[note:]
 	n := d.uvarint()
 	if n > uint64(len(d.b))/6 {
 		return fmt.Errorf("%w: it has an invalid number of counter changes, %d", ErrCorrupt, n)
@@ -170,7 +176,8 @@ type decoder struct {
 func (d *decoder) uvarint() uint64 {
 	v, n := binary.Uvarint(d.b)
 	if n <= 0 {
-		d.bad, d.b = true, nil
+		d.bad = true
+		d.b = nil
 		return 0
 	}
 	d.b = d.b[n:]
@@ -180,7 +187,8 @@ func (d *decoder) uvarint() uint64 {
 func (d *decoder) varint() int64 {
 	v, n := binary.Varint(d.b)
 	if n <= 0 {
-		d.bad, d.b = true, nil
+		d.bad = true
+		d.b = nil
 		return 0
 	}
 	d.b = d.b[n:]

@@ -67,7 +67,8 @@ func (l *Log) readEpochs(s *segment) error {
 	r, err := l.NewReader(s.firstIndex)
 	for err == nil && r.next <= s.last {
 		var body []byte
-		if body, err = r.Next(); err == nil {
+		body, err = r.Next()
+		if err == nil {
 			l.mu.Lock()
 			l.recordEpochLocked(BodyEpoch(body), BodyIndex(body))
 			l.mu.Unlock()

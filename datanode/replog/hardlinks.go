@@ -37,7 +37,8 @@ func (l *Log) HardLinkSegments(dir string) error {
 	l.links.mu.Lock()
 	defer l.links.mu.Unlock()
 	if dir != l.links.dir {
-		l.links.dir, l.links.made = dir, make(map[uint64]bool)
+		l.links.dir = dir
+		l.links.made = make(map[uint64]bool)
 	}
 	l.mu.Lock()
 	// A segment that the fsync didn't cover is left to the next call.
@@ -79,7 +80,8 @@ func (k *links) link(f vfs.FS, segs []*segment) error {
 		if err := f.Link(s.path, to); err != nil {
 			return fmt.Errorf("link log segment: %w", err)
 		}
-		k.made[s.seq], added = true, true
+		k.made[s.seq] = true
+		added = true
 	}
 	if !added {
 		return nil

@@ -126,7 +126,9 @@ func (l *Log) State() State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.state
-	s.First, s.History, s.Committed = l.firstIndexLocked(), l.history, l.CommitIndexGivenLast(s.Last)
+	s.First = l.firstIndexLocked()
+	s.History = l.history
+	s.Committed = l.CommitIndexGivenLast(s.Last)
 	return s
 }
 
@@ -225,9 +227,14 @@ func (l *Log) publishAppend(seg *segment, index, epoch uint64, size int) {
 	defer l.mu.Unlock()
 	seg.addOffsetMark(index, seg.end)
 	seg.end += uint64(size)
-	seg.last, seg.epoch, seg.dirty = index, epoch, true
+	seg.last = index
+	seg.epoch = epoch
+	seg.dirty = true
 	seg.writtenMS = l.opts.Now().UnixMilli()
-	l.state.Last, l.state.LastEpoch, l.state.EndOffset, l.state.Torn = index, epoch, seg.end, false
+	l.state.Last = index
+	l.state.LastEpoch = epoch
+	l.state.EndOffset = seg.end
+	l.state.Torn = false
 	l.recordEpochLocked(epoch, index)
 	if l.grown != nil {
 		close(l.grown)
@@ -325,7 +332,8 @@ func (l *Log) SyncTo(index uint64) error {
 	l.state.Syncs++
 	l.state.SyncTime += time.Since(began)
 	if end > l.state.SyncedOffset {
-		l.state.SyncedIndex, l.state.SyncedOffset = last, end
+		l.state.SyncedIndex = last
+		l.state.SyncedOffset = end
 	}
 	return nil
 }

@@ -59,8 +59,11 @@ func (l *Log) takeEvictableRanges(floor uint64) (parts []segmentPart) {
 				to = s.marks[i-1].offset
 			}
 		}
-		if to = min(to, from+left, l.state.EndOffset-min(l.state.EndOffset, cachedBytes)); to > from {
-			parts, left, s.uncached = append(parts, segmentPart{s, from, to}), left-(to-from), to
+		to = min(to, from+left, l.state.EndOffset-min(l.state.EndOffset, cachedBytes))
+		if to > from {
+			parts = append(parts, segmentPart{s, from, to})
+			left -= to - from
+			s.uncached = to
 		}
 	}
 	return parts

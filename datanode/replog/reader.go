@@ -115,10 +115,13 @@ func (r *Reader) seekNextEntry() (end uint64, err error) {
 	}
 	l.mu.Unlock()
 	want := r.next
-	r.seg, r.off, r.buf = seg, at.offset, nil
+	r.seg = seg
+	r.off = at.offset
+	r.buf = nil
 	for r.next = at.index; r.next < want; {
 		if err := r.skip(end); err != nil {
-			r.seg, r.next = nil, want
+			r.seg = nil
+			r.next = want
 			return 0, err
 		}
 	}

@@ -40,7 +40,10 @@ func Create(opts Options, start Start) (*Log, error) {
 		return nil, fmt.Errorf("create log: %w", err)
 	}
 	l := newLog(opts)
-	l.segs, l.current, l.history, l.salt = []*segment{seg}, seg, start.History, h.salt
+	l.segs = []*segment{seg}
+	l.current = seg
+	l.history = start.History
+	l.salt = h.salt
 	l.state = State{Last: start.Index, LastEpoch: start.Epoch, SyncedIndex: start.Index}
 	l.rebuildEpochs()
 	return l, nil
@@ -174,8 +177,11 @@ func (r *recovery) openSegments(names []string) error {
 			r.broken[s] = true
 			s.seq = segmentSeq(name)
 		default:
-			s.segmentHeader, r.log.salt = h, h.salt
-			s.end, s.last, s.epoch = h.baseOffset, h.firstIndex-1, h.prevEpoch
+			s.segmentHeader = h
+			r.log.salt = h.salt
+			s.end = h.baseOffset
+			s.last = h.firstIndex - 1
+			s.epoch = h.prevEpoch
 		}
 	}
 	return nil
@@ -257,7 +263,9 @@ func (r *recovery) setEndFromNext(s, next *segment) error {
 	if next.baseOffset < s.baseOffset || info.Size() < s.fileOffset(next.baseOffset) {
 		return &Damage{s.path, info.Size(), "it is truncated"}
 	}
-	s.end, s.last, s.epoch = next.baseOffset, next.firstIndex-1, next.prevEpoch
+	s.end = next.baseOffset
+	s.last = next.firstIndex - 1
+	s.epoch = next.prevEpoch
 	return nil
 }
 
@@ -282,7 +290,8 @@ func (r *recovery) scanSegment(s, next *segment) error {
 			ok = BodyIndex(body) == s.last+1 && BodyEpoch(body) >= s.epoch
 		}
 		if !ok {
-			r.torn, r.stop = s, s.end
+			r.torn = s
+			r.stop = s.end
 			r.raiseSyncedFromRecords(b[pos:])
 			return nil
 		}
@@ -294,9 +303,12 @@ func (r *recovery) scanSegment(s, next *segment) error {
 		if startsEpoch {
 			r.log.history = history
 		}
-		r.synced, r.commitIndex = max(r.synced, synced), max(r.commitIndex, bodyCommitIndex(body))
+		r.synced = max(r.synced, synced)
+		r.commitIndex = max(r.commitIndex, bodyCommitIndex(body))
 		s.addOffsetMark(s.last+1, s.end)
-		s.last, s.epoch, s.end = BodyIndex(body), BodyEpoch(body), s.end+uint64(n)
+		s.last = BodyIndex(body)
+		s.epoch = BodyEpoch(body)
+		s.end += uint64(n)
 		pos += n
 	}
 }
@@ -342,7 +354,8 @@ func (r *recovery) cutTornTailAndSync() error {
 		r.opts.Logger.Warn("cut the torn tail of the log", "file", r.torn.path, "offset", r.stop,
 			"synced_offset", r.synced, "last_index", r.segs[keep-1].last)
 	}
-	r.dropped, r.segs = append(r.dropped, r.segs[keep:]...), r.segs[:keep]
+	r.dropped = append(r.dropped, r.segs[keep:]...)
+	r.segs = r.segs[:keep]
 	for _, s := range r.segs {
 		if s.end > r.synced || s == r.segs[keep-1] {
 			if err := errors.Join(r.rewriteUnsynced(s), s.file.Sync()); err != nil {

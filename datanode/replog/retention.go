@@ -101,7 +101,8 @@ func (l *Log) dropOldestWhile(removable func() bool) (n int, err error) {
 		return 0, err
 	}
 	for ; removable(); n++ {
-		l.trash, l.segs = append(l.trash, l.segs[0]), l.segs[1:]
+		l.trash = append(l.trash, l.segs[0])
+		l.segs = l.segs[1:]
 	}
 	l.mu.Unlock()
 	for len(l.trash) > 0 {

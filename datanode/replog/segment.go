@@ -92,7 +92,12 @@ func decodeSegmentHeader(b []byte) (segmentHeader, error) {
 		return h, errHeader
 	}
 	f := func(i int) uint64 { return le.Uint64(b[12+8*i:]) }
-	h.seq, h.firstIndex, h.baseOffset, h.synced, h.prevEpoch, h.salt = f(0), f(1), f(2), f(3), f(4), salt(f(5))
+	h.seq = f(0)
+	h.firstIndex = f(1)
+	h.baseOffset = f(2)
+	h.synced = f(3)
+	h.prevEpoch = f(4)
+	h.salt = salt(f(5))
 	h.history = string(b[61 : 61+int(b[60])])
 	if b[sumAt] == 1 {
 		h.prevSum = new(le.Uint32(b[sumAt+1:]))

@@ -46,7 +46,8 @@ func (r *recovery) readWatermark() (_ watermark, err error) {
 		return watermark{}, err
 	}
 	if info.Size() > int64(commitSlots.At) {
-		if r.log.committed.stored, err = r.newestSlot(commitSlots); err != nil {
+		r.log.committed.stored, err = r.newestSlot(commitSlots)
+		if err != nil {
 			return watermark{}, err
 		}
 	}
@@ -165,9 +166,11 @@ func (l *Log) createWatermarkFile(mark watermark) (err error) {
 	if err := diskfile.Write(fs, path, content); err != nil {
 		return err
 	}
-	if l.watermarkFile, err = fs.OpenReadWrite(path, vfs.WriteCategoryUnspecified); err != nil {
+	l.watermarkFile, err = fs.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
+	if err != nil {
 		return diskfile.Before(err)
 	}
-	c.file, c.synced = l.watermarkFile, c.stored.seq
+	c.file = l.watermarkFile
+	c.synced = c.stored.seq
 	return nil
 }

@@ -40,12 +40,18 @@ func (l *Log) truncateAfter(index uint64) error {
 	for _, s := range l.segs[i+1:] {
 		err = errors.Join(err, s.close(), l.opts.FS.Remove(s.path)) // If a removal fails, the next Open discards the file.
 	}
-	at.seg.end, at.seg.last, at.seg.epoch = at.baseOffset, index, at.prevEpoch
+	at.seg.end = at.baseOffset
+	at.seg.last = index
+	at.seg.epoch = at.prevEpoch
 	at.seg.marks = slices.DeleteFunc(at.seg.marks, func(m mark) bool { return m.index > index })
 	l.segs = append(l.segs[:i+1], seg)
-	l.current, l.history = seg, at.history
-	l.state.Last, l.state.LastEpoch, l.state.SyncedIndex = index, at.prevEpoch, index
-	l.state.EndOffset, l.state.SyncedOffset = at.baseOffset, at.baseOffset
+	l.current = seg
+	l.history = at.history
+	l.state.Last = index
+	l.state.LastEpoch = at.prevEpoch
+	l.state.SyncedIndex = index
+	l.state.EndOffset = at.baseOffset
+	l.state.SyncedOffset = at.baseOffset
 	l.cuts = append(l.cuts, index)
 	l.dropEpochsAfterLocked(index)
 	return err
@@ -91,7 +97,10 @@ func (l *Log) prepareTruncation(index uint64) (truncationPoint, error) {
 			at.history = history
 		}
 		sum := Checksum(body)
-		at.prevEpoch, at.baseOffset, at.firstIndex, at.prevSum = BodyEpoch(body), r.off, at.firstIndex+1, &sum
+		at.prevEpoch = BodyEpoch(body)
+		at.baseOffset = r.off
+		at.firstIndex++
+		at.prevSum = &sum
 	}
 	at.synced = at.baseOffset
 	return at, nil

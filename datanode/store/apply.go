@@ -68,7 +68,8 @@ func (s *Store) apply(entry *replog.Entry, rec []byte, allocatedIn *writeBuffer)
 		}
 	}
 	position := *s.applied.Load()
-	position.Epoch, position.Index = entry.Epoch, entry.Index
+	position.Epoch = entry.Epoch
+	position.Index = entry.Index
 	position.MinRevision = max(position.MinRevision, entry.MinRevision)
 	position.Versions = max(position.Versions, entry.Versions)
 	if entry.Kind == replog.KindEpoch {
@@ -110,7 +111,8 @@ func (s *Store) applyDelta(delta *replog.Delta, index uint64) {
 	}
 	ks.expires.Add(delta.Expires)
 	ks.timed.Add(delta.Timed)
-	if ks.garbage.Add(delta.Garbage); delta.Garbage > 0 {
+	ks.garbage.Add(delta.Garbage)
+	if delta.Garbage > 0 {
 		ks.scheduleSweep(0)
 		s.sweeper.trigger()
 	}
@@ -123,7 +125,11 @@ func (s *Store) applyDelta(delta *replog.Delta, index uint64) {
 
 // cancelCounters sets d to the change that brings the keyspace's counters to zero.
 func (ks *keyspace) cancelCounters(d *replog.Delta) {
-	d.Keys, d.Bytes, d.Expires, d.Garbage, d.Timed = -ks.keys.Load(), -ks.bytes.Load(), -ks.expires.Load(), -ks.garbage.Load(), -ks.timed.Load()
+	d.Keys = -ks.keys.Load()
+	d.Bytes = -ks.bytes.Load()
+	d.Expires = -ks.expires.Load()
+	d.Garbage = -ks.garbage.Load()
+	d.Timed = -ks.timed.Load()
 }
 
 func (ks *keyspace) encodeCounters() []byte {
@@ -149,7 +155,8 @@ func (ks *keyspace) decodeCounters(b []byte) (valid bool) {
 		if n <= 0 {
 			return false
 		}
-		values[i], b = v, b[n:]
+		values[i] = v
+		b = b[n:]
 	}
 	ks.keys.Store(values[0])
 	ks.bytes.Store(values[1])
@@ -194,10 +201,12 @@ func (a *applyState) takeFlushMetadataBatch(st *Applied) []byte {
 	batch := make([]byte, batchHeader)
 	count := uint32(1)
 	for _, ks := range a.dirty {
-		ks.dirty, ks.unreplaced = false, 0
+		ks.dirty = false
+		ks.unreplaced = 0
 		count++
 		key := systemRow(sysCounters, ks.ns.id, ks.number)
-		if row := ks.encodeCounters(); row == nil || ks.ns.isPurged() {
+		row := ks.encodeCounters()
+		if row == nil || ks.ns.isPurged() {
 			batch = appendDelete(batch, key)
 		} else {
 			batch = appendRecord(batch, byte(pebble.InternalKeyKindSet), key, row)

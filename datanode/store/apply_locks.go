@@ -94,7 +94,8 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 			locks.opts.Exclusive = true
 		}
 		name, version := row.userKey()
-		if _, invisible := c.invisible[valueID{row.ns, version}]; !invisible && name != nil && db >= 0 {
+		_, invisible := c.invisible[valueID{row.ns, version}]
+		if !invisible && name != nil && db >= 0 {
 			locks.add(HashKey(db, name))
 		}
 	}
@@ -123,7 +124,9 @@ func (c *entryLocks) forNamespace(n *Namespace) *namespaceLocks {
 	}
 	in := c.free[len(c.free)-1]
 	c.free = c.free[:len(c.free)-1]
-	in.ns, in.opts, in.hashes = n, TxOptions{Write: true, Hashes: in.opts.Hashes, Patient: true}, in.hashes[:0]
+	in.ns = n
+	in.opts = TxOptions{Write: true, Hashes: in.opts.Hashes, Patient: true}
+	in.hashes = in.hashes[:0]
 	clear(in.stripes[:])
 	n.applierLocks = in
 	c.list = append(c.list, in)
@@ -190,7 +193,9 @@ func (c *entryLocks) unlock() {
 
 func (c *entryLocks) reset() {
 	for _, in := range c.list {
-		in.ns.applierLocks, in.ns, in.opts.Waits = nil, nil, nil
+		in.ns.applierLocks = nil
+		in.ns = nil
+		in.opts.Waits = nil
 	}
 	c.free = append(c.free, c.list...)
 	c.list = c.list[:0]

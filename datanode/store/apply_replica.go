@@ -125,7 +125,10 @@ func (s *Store) applyNext(reader *replog.Reader) error {
 	}
 	entry := &s.replica.locks.entry
 	// Drop the references to the memory of reader and of the write buffer, which may be freed before the next entry arrives.
-	defer func() { entry.Note, entry.Payload = nil, nil }()
+	defer func() {
+		entry.Note = nil
+		entry.Payload = nil
+	}()
 	previousMS := entry.TimeMS
 	if err := entry.Decode(body); err != nil {
 		return err
@@ -163,7 +166,8 @@ func (s *Store) applyNext(reader *replog.Reader) error {
 			s.replica.clock.stop()
 			s.life.gate.awaitReaders()
 			s.replica.clock.start()
-			if entered = s.Enter(); entered == nil {
+			entered = s.Enter()
+			if entered == nil {
 				return ErrClosed
 			}
 		}

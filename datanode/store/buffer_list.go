@@ -105,7 +105,8 @@ func (l writeBuffers) flushCount() uint64 { return l[len(l)-1].number }
 func (l writeBuffers) get(key []byte) (value []byte, exists, known bool) {
 	hash := l[0].Hash(key)
 	for _, b := range l {
-		if value, exists, known = b.Get(hash, key); known {
+		value, exists, known = b.Get(hash, key)
+		if known {
 			return value, exists, true
 		}
 	}

@@ -39,7 +39,8 @@ func (s *Store) Checkpoint(ctx context.Context, dir string) (c Checkpoint, err e
 		return s.flushSealed(ctx)
 	})
 	last := s.applied.Load()
-	c.To, c.History = last.Index, last.History
+	c.To = last.Index
+	c.History = last.History
 	return c, err
 }
 
@@ -53,7 +54,8 @@ func (s *Store) checkpoint(ctx context.Context, dir string, c *Checkpoint, flush
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.life.ctx, cancel)()
-	if c.Pin, err = s.log.Pin(s.flusher.position.Load().Index); err != nil {
+	c.Pin, err = s.log.Pin(s.flusher.position.Load().Index)
+	if err != nil {
 		return err
 	}
 	defer func() {
@@ -118,7 +120,8 @@ func (m *FreezePoint) Checkpoint(ctx context.Context, dir string) (c Checkpoint,
 		c.From = *s.flusher.position.Load()
 		return err
 	})
-	c.To, c.History = m.At.Index, m.At.History
+	c.To = m.At.Index
+	c.History = m.At.History
 	return c, err
 }
 
@@ -155,7 +158,8 @@ func (s *Store) CopyLog(ctx context.Context, dir string, from Applied, index uin
 			rec = append(append(rec[:0], make([]byte, replog.RecordHeader)...), body...)
 			err = to.Append(rec)
 		}
-		if err = errors.Join(err, ctx.Err()); err != nil {
+		err = errors.Join(err, ctx.Err())
+		if err != nil {
 			return fmt.Errorf("copy the log: entry %d: %w", at+1, err)
 		}
 	}

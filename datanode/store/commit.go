@@ -128,7 +128,8 @@ func (c *committer) setRole(role Role) {
 }
 
 func (c *committer) checkPrimaryLocked() error {
-	switch role := Role(c.role.Load()); {
+	role := Role(c.role.Load())
+	switch {
 	case c.closed:
 		return ErrClosed
 	case role == Quiesced:
@@ -230,7 +231,8 @@ func (s *Store) commitInOrder(txs []*Tx) {
 		if tx.queue.wake == nil {
 			tx.queue.wake = make(chan bool, 1)
 		}
-		tx.queue.err, tx.queue.queued = nil, true
+		tx.queue.err = nil
+		tx.queue.queued = true
 		c.queue = append(c.queue, tx)
 		c.backpressure.enqueued(tx)
 	}
@@ -399,7 +401,8 @@ func (s *Store) writeCommitGroup(group []*Tx, epoch uint64) (err error) {
 		tx.index = entry.Index
 		s.pace.settle(tx, len(tx.entry.records))
 	}
-	if c.unsyncedBytes += len(rec); c.unsyncedBytes >= syncBytes {
+	c.unsyncedBytes += len(rec)
+	if c.unsyncedBytes >= syncBytes {
 		c.unsyncedBytes = 0
 		s.syncSoon()
 	}

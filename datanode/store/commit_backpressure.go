@@ -38,7 +38,9 @@ type reservation struct {
 }
 
 func (b *backpressure) init() {
-	b.turn, b.shrunk, b.reserved = make(chan struct{}, 1), make(chan struct{}, 1), new(atomic.Int64)
+	b.turn = make(chan struct{}, 1)
+	b.shrunk = make(chan struct{}, 1)
+	b.reserved = new(atomic.Int64)
 }
 
 // queuedSize returns what a transaction of this many bytes counts for. Admission control limits the large transactions,

@@ -145,7 +145,8 @@ func (n *Namespace) SetDurability(d Durability, revision uint64) {
 		return
 	}
 	n.durabilityRevision = revision
-	if previous := Durability(n.durability.Swap(uint32(d))); previous < Replicated && d >= Replicated {
+	previous := Durability(n.durability.Swap(uint32(d)))
+	if previous < Replicated && d >= Replicated {
 		storeMax(&n.durabilityRaisedAt, n.store.applied.Load().Index)
 	}
 	n.durabilityPublished.Store(uint32(d))
@@ -158,7 +159,8 @@ func (tx *Tx) recordReplicatedWrite() {
 	if tx.durability < Replicated && Durability(n.durability.Load()) < Replicated {
 		return
 	}
-	if storeMax(&n.lastWrite, tx.index); tx.opts.Exclusive {
+	storeMax(&n.lastWrite, tx.index)
+	if tx.opts.Exclusive {
 		n.lastExclusiveWrite = tx.index
 		return
 	}

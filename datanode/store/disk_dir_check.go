@@ -33,7 +33,8 @@ func (d *dirCheck) open(fs vfs.FS, root string) error {
 			return err
 		}
 		d.list = append(d.list, openDir{path: path, dir: dir})
-		if d.list[len(d.list)-1].info, err = dir.Stat(); err != nil {
+		d.list[len(d.list)-1].info, err = dir.Stat()
+		if err != nil {
 			return err
 		}
 	}
@@ -60,7 +61,8 @@ func (s *Store) checkDirs() error {
 	}
 	var err error
 	for _, p := range s.dirs.list {
-		if err = p.check(s.opts.FS); err != nil {
+		err = p.check(s.opts.FS)
+		if err != nil {
 			break
 		}
 	}

@@ -44,7 +44,8 @@ func (r *replayCanceler) cancelIfDiskStaysFull(err error) {
 	if r.cancel == nil || !diskfile.IsNoSpace(err) {
 		return
 	}
-	if r.full++; r.full == diskFullAttempts {
+	r.full++
+	if r.full == diskFullAttempts {
 		r.cancel(fmt.Errorf("%w: the store needs free space to replay its log: %w", ErrDiskFull, err))
 	}
 }

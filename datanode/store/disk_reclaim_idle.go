@@ -27,7 +27,8 @@ func (s *Store) idleReclaimLoop(ctx context.Context) {
 			return float64(s.applied.Load().Index-index) <= idleEntriesPerSecond*time.Since(since).Seconds() &&
 				ctx.Err() == nil && !s.disk.low.Load() && s.FirstCorruption() == nil
 		}
-		if retry.Sleep(ctx, idleTime); idle() && s.buffers.load()[0].number == buffer {
+		retry.Sleep(ctx, idleTime)
+		if idle() && s.buffers.load()[0].number == buffer {
 			began := time.Now()
 			for _, ks := range shrunk.update(&s.namespaces, (*keyspace).hasShrunk) {
 				s.backOffReclaim(ctx, s.compactWhileIdle(ctx, ks, idle))

@@ -127,7 +127,8 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 		}
 	}()
 	defer n.store.recoverAsError(&err)
-	if e.tracker.SelectVictims(&sc.victims, &e.cursor, int(want), keys); len(sc.victims.List) == 0 {
+	e.tracker.SelectVictims(&sc.victims, &e.cursor, int(want), keys)
+	if len(sc.victims.List) == 0 {
 		return freed, nil
 	}
 	victims := sc.victims.List
@@ -138,7 +139,8 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 		}
 	}
 	if skipLocked {
-		if victims = n.partitionUnlockedVictims(victims); len(victims) == 0 {
+		victims = n.partitionUnlockedVictims(victims)
+		if len(victims) == 0 {
 			return freed, ErrLocked
 		}
 	}
@@ -204,7 +206,8 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 		sc.last = v
 		db := tx.DB(v.DB)
 		p, read := tx.peekOrReadKeyRow(db, v.Name)
-		if v.Gone = !p.exists || !e.tracker.Evictable(p.hasExpiry()); v.Gone || !e.tracker.UnusedSinceSelect(v) {
+		v.Gone = !p.exists || !e.tracker.Evictable(p.hasExpiry())
+		if v.Gone || !e.tracker.UnusedSinceSelect(v) {
 			continue
 		}
 		freed.add(p.old, 1)
@@ -243,7 +246,10 @@ type keyCursor struct {
 }
 
 // Rewind implements evict.Cursor.
-func (c *keyCursor) Rewind() { c.db, c.from = 0, c.from[:0] }
+func (c *keyCursor) Rewind() {
+	c.db = 0
+	c.from = c.from[:0]
+}
 
 // Next implements evict.Cursor.
 func (c *keyCursor) Next(yield func(evict.Key) bool) (end bool) {
@@ -323,7 +329,8 @@ func (c *keyCursor) nextToExpire(yield func(evict.Key) bool) {
 		}
 		db := DB{c.ns.database(i), i}
 		c.byExpiry(db, func(ms int64, _ evict.Key) bool {
-			if secondMS = min(secondMS, max(ms, firstMS)); ms <= firstMS {
+			secondMS = min(secondMS, max(ms, firstMS))
+			if ms <= firstMS {
 				first, firstMS = db, ms
 			}
 			return false

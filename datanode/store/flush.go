@@ -55,7 +55,8 @@ func (s *Store) sealWriteBufferLocked() {
 		return
 	}
 	s.flusher.sealedIndex = st.Index
-	l[0].position, l[0].at = s.applier.takeFlushMetadataBatch(st), st
+	l[0].position = s.applier.takeFlushMetadataBatch(st)
+	l[0].at = st
 	s.removed.bytes.Store(0)
 	s.removed.swept.Store(false)
 	next := append(writeBuffers{{Buffer: s.buffers.memory.New(l[0].Len()), number: l[0].number + 1}}, l...)

@@ -106,7 +106,8 @@ type tableWriter struct {
 }
 
 func (t *tableWriter) deleteRange(from, to []byte) error {
-	t.rangeDeletes, t.starts = append(t.rangeDeletes, span{from, to}), append(t.starts, from)
+	t.rangeDeletes = append(t.rangeDeletes, span{from, to})
+	t.starts = append(t.starts, from)
 	return nil
 }
 
@@ -115,7 +116,8 @@ func (t *tableWriter) set(r writebuffer.Row) error {
 		return err
 	}
 	full := false
-	if t.rows++; t.rows%yieldEvery == 0 || len(r.Value) >= blockBytes {
+	t.rows++
+	if t.rows%yieldEvery == 0 || len(r.Value) >= blockBytes {
 		if err := t.ctx.Err(); err != nil {
 			return err
 		}
@@ -190,7 +192,8 @@ func (t *tableWriter) finishTable(before []byte) error {
 	for len(t.rangeDeletes) > 0 && (before == nil || bytes.Compare(t.rangeDeletes[0].from, before) < 0) {
 		r := t.rangeDeletes[0]
 		if before != nil && bytes.Compare(r.to, before) > 0 {
-			r.to, t.rangeDeletes[0].from = before, before
+			r.to = before
+			t.rangeDeletes[0].from = before
 		} else {
 			t.rangeDeletes = t.rangeDeletes[1:]
 		}

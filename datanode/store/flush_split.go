@@ -53,7 +53,8 @@ func newTableSplitter(samples [][]byte, levels [][]pebble.SSTableInfo) tableSpli
 	for _, level := range levels[1:] {
 		first := all == 0
 		for i := range level {
-			if all++; level[i].Size < smallTableBytes {
+			all++
+			if level[i].Size < smallTableBytes {
 				small++
 			}
 			if first {

@@ -116,7 +116,8 @@ func subPrefixLen(k []byte) int {
 	if !ok || len(k) == 0 || k[0] == 0 {
 		return 0
 	}
-	if rest, ok = skipNumber(rest); !ok || len(rest) == 0 {
+	rest, ok = skipNumber(rest)
+	if !ok || len(rest) == 0 {
 		return 0
 	}
 	if !isSub(rest[0]) {
@@ -243,11 +244,13 @@ type rowKey struct {
 
 func parseRowKey(k []byte) (r rowKey, ok bool) {
 	var rest []byte
-	if r.ns, rest, ok = decodeNumber(k); !ok {
+	r.ns, rest, ok = decodeNumber(k)
+	if !ok {
 		return r, false
 	}
 	if r.ns != 0 {
-		if r.ks, rest, ok = decodeNumber(rest); !ok {
+		r.ks, rest, ok = decodeNumber(rest)
+		if !ok {
 			return r, false
 		}
 	}
@@ -255,7 +258,8 @@ func parseRowKey(k []byte) (r rowKey, ok bool) {
 		return r, false
 	}
 	r.prefix = k[:len(k)-len(rest)]
-	r.kind, r.rest = rest[0], rest[1:]
+	r.kind = rest[0]
+	r.rest = rest[1:]
 	return r, true
 }
 

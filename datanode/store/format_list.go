@@ -24,7 +24,8 @@ func (r *Row) readListLayout(b []byte) error {
 	if len(b) < headSize || len(b) == headSize+1 { // A gap has at least two bytes.
 		return fmt.Errorf("%w: a key row has an invalid length", ErrDamage)
 	}
-	if r.Head = binary.BigEndian.Uint64(b); len(b) > headSize {
+	r.Head = binary.BigEndian.Uint64(b)
+	if len(b) > headSize {
 		r.Data = b[headSize:]
 	}
 	return nil
@@ -44,7 +45,8 @@ func (r *Row) walkListRuns(yield func(index, count uint64) bool) error {
 		offset, n := binary.Varint(b)
 		width, m := binary.Uvarint(b[max(n, 0):])
 		from := to + uint64(offset)
-		if to = from + width; n <= 0 || m <= 0 || from <= index || to <= from || from-index >= left {
+		to = from + width
+		if n <= 0 || m <= 0 || from <= index || to <= from || from-index >= left {
 			return errListGaps
 		}
 		if !yield(index, from-index) {
@@ -73,8 +75,13 @@ func (l *ListLayout) Append(index, count uint64) {
 		l.gaps = binary.AppendUvarint(binary.AppendVarint(l.gaps, int64(l.end-ListHead-l.gapEnd)), index-l.end)
 		l.gapEnd = index - ListHead
 	}
-	l.count, l.end = l.count+count, index+count
+	l.count += count
+	l.end = index + count
 }
 
 // ApplyTo sets the Head, the Count and the gaps of r.
-func (l *ListLayout) ApplyTo(r *Row) { r.Head, r.Count, r.Data = l.head, l.count, l.gaps }
+func (l *ListLayout) ApplyTo(r *Row) {
+	r.Head = l.head
+	r.Count = l.count
+	r.Data = l.gaps
+}

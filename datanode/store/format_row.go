@@ -150,7 +150,8 @@ func decodeRow(v []byte) (r Row, err error) {
 // decoding one. It has a fast path for the common row without flags.
 func (r *Row) decode(v []byte) error {
 	if len(v) > 0 && v[0]-1 < tagType {
-		r.Type, r.Data = Type(v[0]), v[1:]
+		r.Type = Type(v[0])
+		r.Data = v[1:]
 		return nil
 	}
 	return r.decodeFlagged(v)
@@ -167,17 +168,20 @@ func (r *Row) decodeFlagged(v []byte) error {
 	if len(v) == 0 || v[0]&^byte(tagKnown) != 0 || v[0]&tagType == 0 {
 		return fmt.Errorf("%w: a key row has an unknown type tag", ErrDamage)
 	}
-	r.Type, r.Spread = Type(v[0]&tagType), v[0]&tagSpread != 0
+	r.Type = Type(v[0] & tagType)
+	r.Spread = v[0]&tagSpread != 0
 	b := v[1:]
 	if v[0]&tagExpiry != 0 {
 		if len(b) < 8 {
 			return fmt.Errorf("%w: a key row is truncated", ErrDamage)
 		}
-		r.ExpireMS, b = int64(binary.BigEndian.Uint64(b)), b[8:]
+		r.ExpireMS = int64(binary.BigEndian.Uint64(b))
+		b = b[8:]
 	}
 	if v[0]&tagTimed != 0 {
 		var err error
-		if b, err = r.readFieldExpiries(b); err != nil {
+		b, err = r.readFieldExpiries(b)
+		if err != nil {
 			return err
 		}
 	}
@@ -188,13 +192,16 @@ func (r *Row) decodeFlagged(v []byte) error {
 	if len(b) < 10 {
 		return fmt.Errorf("%w: a key row is truncated", ErrDamage)
 	}
-	r.Version, b = binary.BigEndian.Uint64(b), b[8:]
+	r.Version = binary.BigEndian.Uint64(b)
+	b = b[8:]
 	var n int
-	if r.Count, n = binary.Uvarint(b); n <= 0 {
+	r.Count, n = binary.Uvarint(b)
+	if n <= 0 {
 		return fmt.Errorf("%w: a key row is truncated", ErrDamage)
 	}
 	b = b[n:]
-	if r.Bytes, n = binary.Uvarint(b); n <= 0 {
+	r.Bytes, n = binary.Uvarint(b)
+	if n <= 0 {
 		return fmt.Errorf("%w: a key row is truncated", ErrDamage)
 	}
 	b = b[n:]
@@ -206,14 +213,16 @@ func (r *Row) decodeFlagged(v []byte) error {
 		return r.readListLayout(b)
 	}
 	if layout == keytype.Entries {
-		if r.Groups, n = binary.Uvarint(b); n <= 0 || r.Groups > r.Bytes {
+		r.Groups, n = binary.Uvarint(b)
+		if n <= 0 || r.Groups > r.Bytes {
 			return fmt.Errorf("%w: a stream's key row has an invalid size for its consumer groups", ErrDamage)
 		}
 		r.Data = b[n:]
 		return nil
 	}
 	if r.NextMS != 0 {
-		if r.Timed, n = binary.Uvarint(b); n <= 0 || r.Timed == 0 || r.Timed > r.Count {
+		r.Timed, n = binary.Uvarint(b)
+		if n <= 0 || r.Timed == 0 || r.Timed > r.Count {
 			return fmt.Errorf("%w: a hash's key row has an invalid number of expiring fields", ErrDamage)
 		}
 		b = b[n:]
@@ -233,7 +242,8 @@ func (r *Row) readPieceLayout(b []byte) error {
 	if len(b) > 1 {
 		var n int
 		r.Piece = b[0]
-		if r.Length, n = binary.Uvarint(b[1:]); n > 0 && r.Piece <= pieceMax && r.Length <= math.MaxInt64 {
+		r.Length, n = binary.Uvarint(b[1:])
+		if n > 0 && r.Piece <= pieceMax && r.Length <= math.MaxInt64 {
 			if r.Type.Layout() == keytype.HeaderAndBytes {
 				r.Data = b[1+n:]
 				return nil

@@ -141,7 +141,8 @@ func (r IndexRows) noteChange(key []byte) {
 		return
 	}
 	// Covers gets a copy, because key would otherwise escape to the heap in every caller.
-	if x.key = appendKeyRow(x.key[:0], r.db.ks.prefix, key); !c.Covers(x.key[len(x.key)-len(key):]) {
+	x.key = appendKeyRow(x.key[:0], r.db.ks.prefix, key)
+	if !c.Covers(x.key[len(x.key)-len(key):]) {
 		return
 	}
 	// Without a row, the caller is writing the parts of a new value, and will put the key next.

@@ -55,7 +55,8 @@ type indexing struct {
 func (x *indexing) init(s *Store) {
 	x.opened = time.Now()
 	blocks := s.opts.BlockCache // A cached list replaces reads of blocks, so it takes their memory.
-	x.store, x.lists = s, listcache.New(int(blocks.MaxSize()/2), blocks.Reserve)
+	x.store = s
+	x.lists = listcache.New(int(blocks.MaxSize()/2), blocks.Reserve)
 	x.catalogs = slotcache.New[Catalog](int(blocks.MaxSize()/5), blocks.Reserve)
 	x.liveBytesMax = int(blocks.MaxSize() / 8)
 	x.live = slotcache.New[*liveIndexRows](x.liveBytesMax, blocks.Reserve)
@@ -173,10 +174,12 @@ func (x *indexing) step(tx *Tx, ks *keyspace) Backlog {
 	case errors.Is(err, errRemapped), isCopyRefusal(err), isStoreRefusal(err):
 		backlog = Waiting
 	case errors.Is(err, errScript):
-		backlog, state.retryAt = Waiting, time.Now().Add(time.Second)
+		backlog = Waiting
+		state.retryAt = time.Now().Add(time.Second)
 	default:
 		ks.ns.reportFailure(taskIndexes, err)
-		backlog, state.retryAt = Waiting, time.Now().Add(sweepRetryDelay)
+		backlog = Waiting
+		state.retryAt = time.Now().Add(sweepRetryDelay)
 	}
 	if backlog == Behind {
 		ks.ns.indexesBehind.Store(ks)

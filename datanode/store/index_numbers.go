@@ -21,7 +21,8 @@ func (r IndexRows) NewNumber() uint64 {
 		open.first = map[*Tx]uint64{}
 	}
 	number := tx.store.versions.Add(1)
-	open.first[tx], tx.indexes.numbered = number, true
+	open.first[tx] = number
+	tx.indexes.numbered = true
 	return number
 }
 

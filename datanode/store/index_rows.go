@@ -145,7 +145,8 @@ func (r IndexRows) DeleteUnreachable(prefix []byte) (done bool) {
 	work := yieldBudget{yield: r.Yield}
 	done = true
 	for name, value := range r.Scan(prefix, end) {
-		if rows++; rows > sweepSubRows || size > deleteStepBytes {
+		rows++
+		if rows > sweepSubRows || size > deleteStepBytes {
 			end, done = bytes.Clone(name), false
 			break
 		}

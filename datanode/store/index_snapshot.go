@@ -55,10 +55,19 @@ func (x *txIndexes) openSnapshot(parent *Tx, ks *keyspace) (raise bool) {
 		panicOnReadError("open iterator", err)
 	}
 	q := indexSnapshotPool.Get().(*indexSnapshot)
-	q.view.snapshot, q.view.index = v, s.applied.Load().Index
-	q.tx.store, q.tx.ns, q.tx.opts, q.tx.snapshot = s, parent.ns, TxOptions{Waits: parent.opts.Waits}, &q.view
-	q.tx.clock, q.tx.now, q.tx.purged, q.tx.indexes.parent = parent.clock, parent.now, parent.purged, parent
-	x.snapshot, q.settled, q.spills = q, settled, parent.spill.count
+	q.view.snapshot = v
+	q.view.index = s.applied.Load().Index
+	q.tx.store = s
+	q.tx.ns = parent.ns
+	q.tx.opts = TxOptions{Waits: parent.opts.Waits}
+	q.tx.snapshot = &q.view
+	q.tx.clock = parent.clock
+	q.tx.now = parent.now
+	q.tx.purged = parent.purged
+	q.tx.indexes.parent = parent
+	x.snapshot = q
+	q.settled = settled
+	q.spills = parent.spill.count
 
 	if live := s.indexing.liveRowsOf(ks); live != nil && !parent.opts.background {
 		q.live = live.rows.Copy()
@@ -77,7 +86,10 @@ func (x *txIndexes) closeSnapshot() {
 }
 
 func (q *indexSnapshot) close() {
-	q.tx.snapshot, q.tx.indexes.parent, q.tx.opts, q.keyspace = nil, nil, TxOptions{}, nil
+	q.tx.snapshot = nil
+	q.tx.indexes.parent = nil
+	q.tx.opts = TxOptions{}
+	q.keyspace = nil
 	q.live = liverows.Map{}
 	q.tx.End()
 	q.view.close()
@@ -115,7 +127,9 @@ func (q *indexSnapshot) loadCachedKey(db DB, key []byte) {
 	tx.reserveRowMemory(0)
 	current := !tx.purged && db.ks.indexes.lastWrite.Load() <= q.view.index
 	if current && found.Exists {
-		p.loaded, p.value, p.exists = true, found.Value, true
+		p.loaded = true
+		p.value = found.Value
+		p.exists = true
 	} else {
 		tx.readKeyRow(p, len(key))
 	}
@@ -123,7 +137,8 @@ func (q *indexSnapshot) loadCachedKey(db DB, key []byte) {
 		var row Row
 		row.mustDecode(p.value)
 		meta, kind := metaOf(len(key), p.value, &row)
-		if p.old = meta; !found.Hit {
+		p.old = meta
+		if !found.Hit {
 			tx.store.rowCache.Fill(id, p.key, rowcache.Read{Value: p.value, Meta: meta, Kind: kind, Seq: found.Seq})
 		}
 	}

@@ -66,7 +66,8 @@ func newFilterBits(rows int64, members bool) *filterBits {
 func (b *filterBits) prefault(yield func()) {
 	const pageWords, stepPages = 4 << 10 / 4, 16
 	for page := 0; page*pageWords < len(b.words); page++ {
-		if b.words[page*pageWords].Store(0); page%stepPages == stepPages-1 {
+		b.words[page*pageWords].Store(0)
+		if page%stepPages == stepPages-1 {
 			yield()
 		}
 	}
@@ -129,7 +130,8 @@ func (f *keyFilter) add(hash uint64, member bool) {
 	if current == nil || current == next || (member && !current.members) {
 		return
 	}
-	if current.add(hash); current.rows.Load() > current.capacity {
+	current.add(hash)
+	if current.rows.Load() > current.capacity {
 		f.full.notify()
 	}
 }

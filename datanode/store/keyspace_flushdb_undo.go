@@ -73,7 +73,8 @@ func decodeDetachment(b []byte) (a *detachment, until int64, ok bool) {
 		return nil, 0, false
 	}
 	b = b[n:]
-	if a.flushID, n = binary.Uvarint(b); n <= 0 {
+	a.flushID, n = binary.Uvarint(b)
+	if n <= 0 {
 		return nil, 0, false
 	}
 	b = b[n:]
@@ -81,9 +82,12 @@ func decodeDetachment(b []byte) (a *detachment, until int64, ok bool) {
 	if n <= 0 || db >= Databases {
 		return nil, 0, false
 	}
-	a.db, b = int(db), b[n:]
-	if a.since, n = binary.Varint(b); n > 0 && len(b) > n+2 {
-		a.slots, b = binary.BigEndian.Uint16(b[n:]), b[n+2:]
+	a.db = int(db)
+	b = b[n:]
+	a.since, n = binary.Varint(b)
+	if n > 0 && len(b) > n+2 {
+		a.slots = binary.BigEndian.Uint16(b[n:])
+		b = b[n+2:]
 		a.undoes, n = binary.Uvarint(b)
 	}
 	return a, until, n > 0 && n == len(b)
@@ -194,7 +198,9 @@ func (tx *Tx) detachKeyspace(db DB) bool {
 	a := detachment{db: db.i, since: tx.now}
 	switch {
 	case tx.sharesFlush(db):
-		a.flushID, a.slots, a.undoes = tx.opts.Flush.Number, uint16(tx.opts.Flush.Slots), tx.opts.Flush.Undoes
+		a.flushID = tx.opts.Flush.Number
+		a.slots = uint16(tx.opts.Flush.Slots)
+		a.undoes = tx.opts.Flush.Undoes
 		if len(tx.remap) == 0 { // Once for all databases.
 			tx.ns.expireOldestFlushes(sharedFlushesMax - 1)
 		}

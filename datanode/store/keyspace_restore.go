@@ -45,7 +45,8 @@ func (g *Stage) Add(db int, row, value []byte) error {
 	if ks == nil {
 		number := uint64(Databases) + g.ns.store.versions.Add(1)
 		ks = g.ns.keyspace(number)
-		g.spaces[db], g.until = ks, 0
+		g.spaces[db] = ks
+		g.until = 0
 	}
 	k := rowKey{ns: g.ns.id, ks: ks.number, kind: row[0], prefix: ks.prefix, rest: row[1:]}
 	if err := g.addToCounters(ks, k, value); err != nil {
@@ -72,7 +73,10 @@ func (g *Stage) addToCounters(ks *keyspace, k rowKey, value []byte) error {
 		var c Counters
 		m, _ := metaOf(len(k.rest), value, &r)
 		c.add(m, 1)
-		d.Keys, d.Bytes, d.Expires, d.Timed = d.Keys+c.Keys, d.Bytes+c.Bytes, d.Expires+c.Expires, d.Timed+c.Timed
+		d.Keys += c.Keys
+		d.Bytes += c.Bytes
+		d.Expires += c.Expires
+		d.Timed += c.Timed
 	case kindSchema, kindIndex:
 		d.Bytes += int64(len(k.rest) + len(value))
 	case kindGarbage:
@@ -123,7 +127,8 @@ func (g *Stage) Flush() error {
 	step.opts.anyCopy = tx.opts.anyCopy
 	step.entry.records, g.tx.entry.records = g.tx.entry.records, step.entry.records[:0]
 	step.entry.deltas, g.tx.entry.deltas = g.tx.entry.deltas, step.entry.deltas[:0]
-	step.entry.count, g.tx.entry.count = g.tx.entry.count, 0
+	step.entry.count = g.tx.entry.count
+	g.tx.entry.count = 0
 	return s.commit(step)
 }
 
@@ -144,7 +149,8 @@ func (g *Stage) BeginCopy(c placement.Copy) error {
 	if was.IsComplete() && was.Move >= c.Move {
 		return ErrCopyChanged
 	}
-	c.Phase, g.incoming = placement.Incoming, &c
+	c.Phase = placement.Incoming
+	g.incoming = &c
 	return g.ns.store.SetCopyState(g.ns.id, g.revision, was, c)
 }
 
@@ -212,7 +218,8 @@ func (s *Store) eachRowOf(ctx context.Context, ks *keyspace, yield func(row, val
 		}
 	}
 	for k, v := range s.scanRows(ks.prefix, prefixEnd(ks.prefix)) {
-		if rows++; rows%yieldEvery == 0 && ctx.Err() != nil {
+		rows++
+		if rows%yieldEvery == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}
 		row := k[len(ks.prefix):]

@@ -103,13 +103,15 @@ func changeOf(k rowKey, set bool, databaseOf func(rowKey) int) (c Edit, ok bool)
 	case k.kind == kindKey:
 		c.Key = k.rest
 	case isSub(k.kind) && set:
-		if c.Key, _ = k.userKey(); c.Key == nil {
+		c.Key, _ = k.userKey()
+		if c.Key == nil {
 			return c, false
 		}
 	default:
 		return c, false
 	}
-	c.Namespace, c.DB = k.ns, functionsDB
+	c.Namespace = k.ns
+	c.DB = functionsDB
 	if k.ks != functionsDB {
 		c.DB = databaseOf(k)
 	}

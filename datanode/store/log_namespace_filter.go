@@ -20,7 +20,8 @@ func AppendNamespaceEntry(rec []byte, e *replog.Entry, namespace uint64) ([]byte
 	own := *e
 	own.Deltas = slices.DeleteFunc(slices.Clone(e.Deltas), func(d replog.Delta) bool { return d.Namespace != namespace })
 	if e.Subject != namespace {
-		own.Kind, own.Subject = replog.KindData, 0
+		own.Kind = replog.KindData
+		own.Subject = 0
 	}
 	rec = replog.AppendHeader(rec, &own)
 	if len(e.Payload) <= batchHeader {
@@ -39,7 +40,8 @@ func AppendNamespaceEntry(rec []byte, e *replog.Entry, namespace uint64) ([]byte
 		if !belongsTo(key, namespace) {
 			continue
 		}
-		if count++; kind == pebble.InternalKeyKindDelete {
+		count++
+		if kind == pebble.InternalKeyKindDelete {
 			rec = appendDelete(rec, key)
 		} else {
 			rec = appendRecord(rec, byte(kind), key, value)

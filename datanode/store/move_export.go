@@ -92,7 +92,8 @@ func NewExport(n *Namespace, children []placement.Shard) (x *Export, first []byt
 		})
 	}
 	x.endRow = prefixEnd(keyspacePrefix(namespace, last))
-	if x.log, err = s.log.NewReader(x.index + 1); err == nil {
+	x.log, err = s.log.NewReader(x.index + 1)
+	if err == nil {
 		x.pin, err = s.log.Pin(x.index)
 	}
 	if err != nil {
@@ -207,7 +208,8 @@ func (x *Export) loadNextEntry() (int, error) {
 			x.batch.deltas = mergeDeltas(x.batch.deltas, e.Deltas[i:i+1])
 		}
 	}
-	x.index, x.pending = e.Index, batchrepr.Read(e.Payload)
+	x.index = e.Index
+	x.pending = batchrepr.Read(e.Payload)
 	return len(body) - len(e.Payload), nil
 }
 

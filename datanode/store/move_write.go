@@ -46,7 +46,8 @@ func (s *Store) withMoveTx(namespace uint64, opts TxOptions, f func(*Tx) error) 
 	}
 	defer in.Leave()
 	tx := new(Tx)
-	opts.Patient, opts.anyCopy = true, true
+	opts.Patient = true
+	opts.anyCopy = true
 	s.Namespace(namespace).Begin(tx, opts)
 	defer tx.End()
 	if tx.purged {
@@ -83,7 +84,8 @@ func (s *Store) commitToIncomingCopy(namespace, move uint64, d Durability, split
 			return ErrCopyChanged
 		}
 		entry.subject = namespace
-		tx.entry, tx.durability = entry, d
+		tx.entry = entry
+		tx.durability = d
 		if splitNote != "" {
 			if err := countChildBatch(tx, splitNote == noteNewRows); err != nil {
 				return err

@@ -150,7 +150,10 @@ type Counters struct {
 }
 
 func (c *Counters) merge(o Counters) {
-	c.Keys, c.Bytes, c.Expires, c.Timed = c.Keys+o.Keys, c.Bytes+o.Bytes, c.Expires+o.Expires, c.Timed+o.Timed
+	c.Keys += o.Keys
+	c.Bytes += o.Bytes
+	c.Expires += o.Expires
+	c.Timed += o.Timed
 }
 
 // Namespace returns the in-memory state of a namespace, and creates it on first use.

@@ -18,7 +18,8 @@ const copyVersion, copyVersionOrigin = 1, 2
 func encodeCopy(c placement.Copy) []byte {
 	b, numbers := []byte{copyVersion, byte(c.Phase)}, []uint64{c.Move, c.SealedBy}
 	if o := c.Origin; o != (placement.Origin{}) {
-		b[0], numbers = copyVersionOrigin, append(numbers, o.Namespace, uint64(o.Slots.First), uint64(o.Slots.Last))
+		b[0] = copyVersionOrigin
+		numbers = append(numbers, o.Namespace, uint64(o.Slots.First), uint64(o.Slots.Last))
 	}
 	for _, n := range numbers {
 		b = binary.AppendUvarint(b, n)
@@ -38,7 +39,8 @@ func decodeCopy(b []byte) (c placement.Copy, err error) {
 		if b[0] == copyVersionOrigin {
 			c.Origin = placement.Origin{Namespace: next(), Slots: hashslot.Range{First: int(next()), Last: int(next())}}
 		}
-		if c.History = string(rest); valid {
+		c.History = string(rest)
+		if valid {
 			return c, nil
 		}
 	}

@@ -66,5 +66,6 @@ func (tx *Tx) publishFunctionIndex() {
 // invalidateFunctionIndex must be called before a row in the functions database is written or deleted.
 func (tx *Tx) invalidateFunctionIndex() {
 	tx.mustBeExclusive("functions changed")
-	tx.functions.changed, tx.functions.derived = true, nil
+	tx.functions.changed = true
+	tx.functions.derived = nil
 }

@@ -83,7 +83,8 @@ func (s *Store) ImportingNamespaces() []uint64 {
 // decide that a key has expired, because a write that hasn't arrived yet may have extended the key's TTL.
 func (tx *Tx) MarkImport(still bool) {
 	tx.mustBeExclusive("an import")
-	tx.isImport, tx.now = true, tx.clock
+	tx.isImport = true
+	tx.now = tx.clock
 	if still {
 		tx.now = noExpiryMS
 	}

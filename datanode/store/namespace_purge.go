@@ -64,7 +64,8 @@ func (s *Store) PurgeNamespace(id, revision uint64) error {
 		return nil
 	}
 	tx.MarkImport(false)
-	tx.entry.kind, tx.entry.subject = replog.KindPurge, id
+	tx.entry.kind = replog.KindPurge
+	tx.entry.subject = id
 	tx.deleteNamespace(sysMapping, sysCounters, sysDropped, sysImport, sysCopy)
 	tx.write(systemRow(sysPurged, id), nil)
 	return tx.Commit(Local)

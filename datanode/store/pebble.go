@@ -73,7 +73,8 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 	if err := pebblecheck.CheckManifest(fs, fs.dir, syncs); err != nil {
 		return err
 	}
-	s.lsm.manifest, fs.manifest = syncs, syncs
+	s.lsm.manifest = syncs
+	fs.manifest = syncs
 	db, err := s.lsm.open(fs)
 	if err != nil {
 		return err

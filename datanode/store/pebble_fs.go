@@ -181,7 +181,8 @@ func (f *logFirstFS) wrapTable(file vfs.File, path string) vfs.File {
 // syncLogThen fsyncs the log and then calls sync. A failure of either is fatal.
 func (f *logFirstFS) syncLogThen(sync func() error) (err error) {
 	if l := f.log.Load(); l != nil {
-		if err = l.Sync(); err == nil {
+		err = l.Sync()
+		if err == nil {
 			err = l.PersistSyncWatermark()
 		}
 	}
@@ -210,7 +211,8 @@ type logFirstFile struct {
 // Yielding after each block would starve them, because every runnable goroutine runs first.
 func (f *logFirstFile) Write(p []byte) (int, error) {
 	n, err := f.File.Write(p)
-	if f.unyielded += n; f.unyielded >= yieldBytes {
+	f.unyielded += n
+	if f.unyielded >= yieldBytes {
 		f.unyielded = 0
 		f.fs.yield()
 	}

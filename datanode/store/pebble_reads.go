@@ -58,13 +58,15 @@ func (r *pointReader) read(ns *Namespace, key []byte, several bool, f func(value
 			ns.reportDiskUse(s.readPebble(key, f), 0)
 			return
 		}
-		r.iter, r.counted = s.newPointIterator(), 0
+		r.iter = s.newPointIterator()
+		r.counted = 0
 	}
 	var upper []byte
 	if isSubRow(key) || r.large {
 		// Without a bound, the seek of a missing member would step over all tombstones up to the collection's next live row.
 		// A new bound also keeps Pebble from trying the next four rows before it seeks, which reads a block for each large row.
-		if upper = append(append(r.bound[:0], key...), 0); cap(upper) <= preloadKeyMax {
+		upper = append(append(r.bound[:0], key...), 0)
+		if cap(upper) <= preloadKeyMax {
 			r.bound = upper
 		}
 	}
@@ -123,7 +125,8 @@ func (s *Store) readPebble(key []byte, f func(value []byte)) (read uint64) {
 	if s.reads.files.CompletedSince(before) {
 		read = uint64(max(blockBytes, len(value)))
 	}
-	if s.reads.bottom.recordRead(key, err == nil); errors.Is(err, pebble.ErrNotFound) {
+	s.reads.bottom.recordRead(key, err == nil)
+	if errors.Is(err, pebble.ErrNotFound) {
 		return read
 	}
 	if err != nil {
@@ -149,7 +152,8 @@ func (s *Store) seekRow(it iterator, key []byte, f func(value []byte)) {
 	if err := it.Error(); err != nil {
 		panicOnReadError("seek row", err)
 	}
-	if s.reads.bottom.recordRead(key, exists); !exists {
+	s.reads.bottom.recordRead(key, exists)
+	if !exists {
 		return
 	}
 	value, err := it.ValueAndErr()
@@ -184,7 +188,8 @@ func (b *bottomFilters) recordRead(key []byte, exists bool) {
 		return
 	}
 	share := b.absentShare.Load()
-	if share -= (share + absentWindow - 1) / absentWindow; !exists {
+	share -= (share + absentWindow - 1) / absentWindow
+	if !exists {
 		share += shareScale / absentWindow
 	}
 	b.absentShare.Store(share)

@@ -60,7 +60,8 @@ func (*yielder) SupportsSuffixReplacement() bool { return false }
 
 // FinishDataBlock yields the CPU once per yieldBytes of blocks.
 func (y *yielder) FinishDataBlock(buf []byte) ([]byte, error) {
-	if y.blocks++; y.blocks%(yieldBytes/blockBytes) == 0 {
+	y.blocks++
+	if y.blocks%(yieldBytes/blockBytes) == 0 {
 		y.yield()
 	}
 	return buf, nil

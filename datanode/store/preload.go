@@ -65,7 +65,10 @@ func (p *Preload) Reset(ns *Namespace) {
 	if p.checked > 0 {
 		p.ns.preloadWaste.add(p.checked * wastePerCheck)
 	}
-	p.ns, p.missing, p.bytes, p.checked = ns, nil, 0, 0
+	p.ns = ns
+	p.missing = nil
+	p.bytes = 0
+	p.checked = 0
 }
 
 // SetShard makes the keys that are added next those of another shard of the same tenant. All reads count for the last shard that is set.
@@ -115,7 +118,8 @@ func (p *Preload) CollectionVersion(db int, key []byte) (version uint64, ok bool
 		version, ok = r.Version, err == nil && r.Spread && r.Bytes <= r.Count*preloadMemberMax
 	}
 	p.key = appendKeyRow(p.key[:0], p.ns.database(db).prefix, key)
-	if p.ns.store.rowCache.PeekCollectionMainRow(p.ns.cacheID(xxhash.Sum64(p.key), p.key), decode); !ok {
+	p.ns.store.rowCache.PeekCollectionMainRow(p.ns.cacheID(xxhash.Sum64(p.key), p.key), decode)
+	if !ok {
 		p.ns.store.peekBuffered(p.key, decode)
 	}
 	return version, ok
@@ -211,9 +215,11 @@ func (c *chunkReader) preloadRow(key []byte) (size int) {
 		s.reads.preloaded.put(key, row)
 	}()
 	found := func(value []byte) {
-		size, row.state = len(value), rowSkipped
+		size = len(value)
+		row.state = rowSkipped
 		if size <= preloadValueMax {
-			row.value, row.state = bytes.Clone(value), rowPresent
+			row.value = bytes.Clone(value)
+			row.state = rowPresent
 		}
 	}
 	if c.shared || !c.ns.readMapped(key, c.flushes, found) {
@@ -227,7 +233,8 @@ func (c *chunkReader) recordLookup(waited bool) {
 	if !waited {
 		return
 	}
-	if c.waits++; c.waits == chunkWaitsMax {
+	c.waits++
+	if c.waits == chunkWaitsMax {
 		c.points.close()
 		c.shared = false
 	}

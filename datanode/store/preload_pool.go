@@ -51,7 +51,8 @@ type loaderPool struct {
 }
 
 func (p *loaderPool) init() {
-	p.work.L, p.queues = &p.mu, make(map[preloadQueue][]*preloadRequest)
+	p.work.L = &p.mu
+	p.queues = make(map[preloadQueue][]*preloadRequest)
 }
 
 // submit queues a request. The pool must not be closed.
@@ -107,17 +108,22 @@ func (p *loaderPool) takeChunk() (r *preloadRequest, chunk [][]byte) {
 	queue := p.queues[id]
 	r = queue[0]
 	n := min(r.chunkRows, len(r.rows))
-	if chunk, r.rows = r.rows[:n], r.rows[n:]; len(r.rows) == 0 {
+	chunk = r.rows[:n]
+	r.rows = r.rows[n:]
+	if len(r.rows) == 0 {
 		queue[0] = nil
 		queue = queue[1:]
 	}
 	p.queues[id] = queue
-	switch p.servedRows += n; {
+	p.servedRows += n
+	switch {
 	case len(queue) == 0:
 		delete(p.queues, id)
-		p.roundRobin, p.servedRows = p.roundRobin[1:], 0
+		p.roundRobin = p.roundRobin[1:]
+		p.servedRows = 0
 	case p.servedRows >= chunkRowsMax:
-		p.roundRobin, p.servedRows = append(p.roundRobin[1:], id), 0
+		p.roundRobin = append(p.roundRobin[1:], id)
+		p.servedRows = 0
 	}
 	return r, chunk
 }

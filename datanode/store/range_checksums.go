@@ -114,7 +114,8 @@ func (l *ChecksumSnapshot) Digest(ctx context.Context, from []byte, rows, size u
 				continue
 			}
 			if d.Rows == rows || read >= size {
-				d.To, d.Sum = nextRangeStart(r.Key), sum.Sum64()
+				d.To = nextRangeStart(r.Key)
+				d.Sum = sum.Sum64()
 				return d, nil
 			}
 			if d.Rows == 0 {

@@ -44,11 +44,14 @@ const ownRanksMin = 256
 func (tx *Tx) Ranks(db DB, key []byte, version uint64, s Sub, from []byte, rows int64) *Ranks {
 	r := &Ranks{tx: tx, db: db, key: key, version: version, sub: s, first: from, rows: rows}
 	r.prefix = appendSubPrefix(nil, db.ks.prefix, s.kind(), key, version)
-	if r.index = tx.reader.ranks[string(r.prefix)]; r.index != nil && r.index.RowCount() == rows {
+	r.index = tx.reader.ranks[string(r.prefix)]
+	if r.index != nil && r.index.RowCount() == rows {
 		r.private = true
 		return r
 	}
-	if r.own, r.ownFrom = tx.orderedWrites(&tx.others), r.prefix; s == SubTime {
+	r.own = tx.orderedWrites(&tx.others)
+	r.ownFrom = r.prefix
+	if s == SubTime {
 		r.ownFrom = append(slices.Clip(r.prefix), TimeAt)
 	}
 	var changes writeindex.Counts
@@ -66,11 +69,13 @@ func (tx *Tx) Ranks(db DB, key []byte, version uint64, s Sub, from []byte, rows 
 func (r *Ranks) cloneIndexForTx() {
 	tx := r.tx
 	tx.ChargeUntilEnd(r.index.Bytes() + len(r.prefix) + rankedBytes)
-	r.index, r.private = r.index.Clone(), true
+	r.index = r.index.Clone()
+	r.private = true
 	tx.eachWriteSetRow(&tx.others, r.ownFrom, prefixEnd(r.prefix), writeindex.Written|writeindex.Deleted, func(p *txRow) {
 		r.index.RecordInsertOrDelete(p.key[len(r.prefix):], p.exists)
 	})
-	if r.own = (writeindex.View{}); tx.reader.ranks == nil {
+	r.own = (writeindex.View{})
+	if tx.reader.ranks == nil {
 		tx.reader.ranks = make(map[string]*fence.Index)
 	}
 	tx.reader.ranks[string(r.prefix)] = r.index
@@ -119,7 +124,8 @@ func (r *Ranks) rankRangeOfBlock(b fence.Block) fenceRange {
 		s.from = []byte(b.From)
 	}
 	if !b.Last {
-		s.to, s.end = []byte(b.To), b.Below+b.Rows+r.uncommittedBelow(b.To)
+		s.to = []byte(b.To)
+		s.end = b.Below + b.Rows + r.uncommittedBelow(b.To)
 	}
 	return s
 }
@@ -156,7 +162,8 @@ func (r *Ranks) skipAndCountRows(b Bounds, skip int64) (name []byte, rows int64,
 		if rows == skip {
 			return bytes.Clone(at), rows, candidates
 		}
-		if rows++; rows == next {
+		rows++
+		if rows == next {
 			last = append(last[:0], at...)
 		}
 	}

@@ -60,7 +60,8 @@ func (s *Store) openSnapshot() (*snapshot, error) {
 		}
 		// If the list of buffers has changed, Pebble may have rows that are newer than the views, so try again.
 		if s.buffers.list.Load() == l {
-			v.buffers, v.pebble.it = *l, it
+			v.buffers = *l
+			v.pebble.it = it
 			break
 		}
 		l.unpin()
@@ -101,13 +102,17 @@ func (v *snapshot) close() {
 	clear(v.cursors)
 	clear(v.heads)
 	v.buffers.unpin()
-	v.own, v.buffers, v.pebble, v.until = writeCursor{}, nil, pebbleCursor{}, nil
+	v.own = writeCursor{}
+	v.buffers = nil
+	v.pebble = pebbleCursor{}
+	v.until = nil
 	snapshotPool.Put(v)
 }
 
 // seek starts a scan of the stored rows in [lower, upper), and moves to the first row. It doesn't move v.own.
 func (v *snapshot) seek(lower, upper []byte, reverse bool) {
-	v.reverse, v.hasRangeDeletes = reverse, slices.ContainsFunc(v.views, writebuffer.View.HasRangeDeletions)
+	v.reverse = reverse
+	v.hasRangeDeletes = slices.ContainsFunc(v.views, writebuffer.View.HasRangeDeletions)
 	v.cursors = append(v.cursors[:0], &v.own)
 	for i := range v.viewCursors {
 		v.viewCursors[i].Start(v.views[i], writebuffer.Bounds{From: lower, To: upper, Reverse: reverse})
@@ -160,7 +165,8 @@ func (v *snapshot) advance(layer int) *writebuffer.Row {
 
 // pickLayer selects the layer that has the next row, and skips the shadowed versions of that row in older layers.
 func (v *snapshot) pickLayer() {
-	v.layer, v.until = 0, nil
+	v.layer = 0
+	v.until = nil
 	var r *writebuffer.Row
 	for i, at := range v.heads {
 		if r != nil && at != nil && bytes.Equal(at.Key, r.Key) {
@@ -169,7 +175,8 @@ func (v *snapshot) pickLayer() {
 		switch {
 		case at == nil:
 		case r == nil:
-			r, v.layer = at, i
+			r = at
+			v.layer = i
 		case precedes(at.Key, r.Key, v.reverse):
 			v.until = r.Key
 			r = at
@@ -207,7 +214,8 @@ type pebbleCursor struct {
 func (c *pebbleCursor) seek(lower, upper []byte, reverse bool) {
 	before := c.stepCount()
 	c.it.SetBounds(lower, upper)
-	if c.reverse = reverse; reverse {
+	c.reverse = reverse
+	if reverse {
 		c.ok = c.it.Last()
 	} else {
 		c.ok = c.it.First()
@@ -225,10 +233,14 @@ func (c *pebbleCursor) loadCurrentRow() {
 	}
 	v, err := c.it.ValueAndErr()
 	if err != nil {
-		c.ok, c.err = false, err
+		c.ok = false
+		c.err = err
 		return
 	}
-	c.row.Key, c.row.Value, c.row.Here = c.it.Key(), v, true // Assigning a struct literal would cost an extra copy for each row.
+	// Assigning a struct literal would cost an extra copy for each row.
+	c.row.Key = c.it.Key()
+	c.row.Value = v
+	c.row.Here = true
 }
 
 func (c *pebbleCursor) Row() *writebuffer.Row {

@@ -75,7 +75,10 @@ func (c *childCounter) countRow(k *rowKey, key, value []byte, set bool) (err err
 	if d := c.tx.counterDelta(c.ks); k.kind == kindGarbage {
 		d.Garbage += change.Keys
 	} else {
-		d.Keys, d.Bytes, d.Expires, d.Timed = d.Keys+change.Keys, d.Bytes+change.Bytes, d.Expires+change.Expires, d.Timed+change.Timed
+		d.Keys += change.Keys
+		d.Bytes += change.Bytes
+		d.Expires += change.Expires
+		d.Timed += change.Timed
 	}
 	return err
 }

@@ -135,15 +135,21 @@ func newStore(opts Options) *Store {
 	s := &Store{opts: *settingsOf(opts), syncWake: newSignal()}
 	s.lsm.open = func(fs *logFirstFS) (database, error) { return openDatabase(s, fs, opts.BlockCache, opts.FileCache) }
 	s.lsm.compactions.init()
-	s.sweeper.wake, s.removed.wake = newSignal(), newSignal()
-	s.flusher.wake, s.flusher.done, s.flusher.sem = newSignal(), newSignal(), make(chan struct{}, 1)
+	s.sweeper.wake = newSignal()
+	s.removed.wake = newSignal()
+	s.flusher.wake = newSignal()
+	s.flusher.done = newSignal()
+	s.flusher.sem = make(chan struct{}, 1)
 	s.committer.admission = fairshare.NewPool[uint64](fairshare.LargeCommits)
 	s.buffers.memory = writebuffer.NewMemory(opts.WriteBufferBytes)
 	s.buffers.memory.NeverOverwritten = isExpiryRow // Rate limiters and sessions move an expiry with each request.
 	s.buffers.list.Store(&writeBuffers{{Buffer: s.buffers.memory.New(0)}})
 	s.rowCache = rowcache.New(opts.RowCacheBytes/32*21, opts.RowCacheBytes/4)
-	s.ranks.limit, s.tombstones.limit = opts.RowCacheBytes/64, int64(opts.RowCacheBytes/64)
-	s.filter.limit, s.filter.rowsMin, s.filter.full = int64(opts.RowCacheBytes/16), filterRowsMin, newSignal()
+	s.ranks.limit = opts.RowCacheBytes / 64
+	s.tombstones.limit = int64(opts.RowCacheBytes / 64)
+	s.filter.limit = int64(opts.RowCacheBytes / 16)
+	s.filter.rowsMin = filterRowsMin
+	s.filter.full = newSignal()
 	s.reads.files = diskread.New(opts.FS, opts.Now, opts.Logger)
 	s.reads.pool.init()
 	s.reads.mapped.init(s)
@@ -189,7 +195,8 @@ func open(opts Options, what openOptions) (*Store, error) {
 	s.tuneReadMode()
 	s.measureSpace()
 	ctx, cancel := context.WithCancel(context.Background())
-	s.life.ctx, s.life.cancel = ctx, cancel
+	s.life.ctx = ctx
+	s.life.cancel = cancel
 	s.life.workers.Go(func() { s.syncLoop(ctx) })
 	s.life.workers.Go(func() { s.spaceLoop(ctx) })
 	s.life.workers.Go(func() { s.compactForSpaceLoop(ctx) })
@@ -216,7 +223,8 @@ func open(opts Options, what openOptions) (*Store, error) {
 func (s *Store) openFiles(what openOptions) (err error) {
 	fs := s.newLogFirstFS()
 	if !what.checkpoint {
-		if s.log, err = replog.Open(s.opts.logOptions()); err != nil {
+		s.log, err = replog.Open(s.opts.logOptions())
+		if err != nil {
 			return err
 		}
 		fs.log.Store(s.log)

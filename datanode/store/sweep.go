@@ -170,7 +170,8 @@ func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next i
 	ks.retrySkippedRows(&ks.garbageCursor, now)
 	ks.retrySkippedRows(&ks.expiryCursor, now)
 	if ks.garbage.Load() > 0 {
-		if done, err = s.sweepGarbage(tx, ks); err != nil {
+		done, err = s.sweepGarbage(tx, ks)
+		if err != nil {
 			return done, next, err
 		}
 		if ks.garbage.Load() > 0 {

@@ -106,7 +106,8 @@ func (tx *Tx) updateExpiryThrottle() {
 	}
 	if e.added > 0 {
 		total := tx.ns.expiry.added.Add(int64(e.added))
-		if e.paceBatches = total/expiriesPerBatch - (total-int64(e.added))/expiriesPerBatch; e.paceBatches > 0 {
+		e.paceBatches = total/expiriesPerBatch - (total-int64(e.added))/expiriesPerBatch
+		if e.paceBatches > 0 {
 			e.paceNamespace = tx.ns
 		}
 	}
@@ -144,7 +145,8 @@ func (tx *Tx) FindKeyExpiringLater(db DB) []byte {
 			}
 			break
 		}
-		if tries++; tries == triesMax {
+		tries++
+		if tries == triesMax {
 			break
 		}
 	}
@@ -163,7 +165,8 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 	}
 	defer ks.expiryScan.Unlock()
 	b := expiryBatch{ks: ks, opts: TxOptions{background: true}}
-	if err = b.run(tx, now); errors.Is(err, ErrLocked) {
+	err = b.run(tx, now)
+	if errors.Is(err, ErrLocked) {
 		return 0, now + 1, nil
 	}
 	return len(b.swept.Keys), b.next, err
@@ -189,7 +192,8 @@ func (b *expiryBatch) run(tx *Tx, now int64) error {
 	from := ks.expiryCursor.beginPass()
 	defer func() { ks.expiryCursor.endPass(from) }() // The cursor must be restored after a failure too.
 	var list []dueRow
-	if list, b.next, b.rest = s.readExpiredRows(ks, from, now); len(list) == 0 {
+	list, b.next, b.rest = s.readExpiredRows(ks, from, now)
+	if len(list) == 0 {
 		from = b.rest
 		return nil
 	}
@@ -210,7 +214,9 @@ func (b *expiryBatch) run(tx *Tx, now int64) error {
 	var grown Counters
 	err := n.runSweepTx(tx, b.opts, func() {
 		if tx.DB(db.i).ks != ks {
-			b.next, b.rest = now, from // FLUSHDB or SWAPDB has remapped the database in the meantime.
+			// FLUSHDB or SWAPDB has remapped the database in the meantime.
+			b.next = now
+			b.rest = from
 			return
 		}
 		for i := range list {
@@ -232,7 +238,8 @@ func (b *expiryBatch) run(tx *Tx, now int64) error {
 		return nil
 	case err == nil:
 		n.expiry.batches.Add(1) // Before the cursor moves, for CountersMayIncludeExpired.
-		from, b.freed = b.rest, Counters{Keys: -grown.Keys, Bytes: -grown.Bytes}
+		from = b.rest
+		b.freed = Counters{Keys: -grown.Keys, Bytes: -grown.Bytes}
 	}
 	return err
 }

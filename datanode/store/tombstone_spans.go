@@ -61,7 +61,8 @@ func (t *tombstoneCache) put(prefix string, s *tombstoneSpans) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.bytes > t.limit {
-		t.sets, t.bytes = nil, 0
+		t.sets = nil
+		t.bytes = 0
 	}
 	if t.sets == nil {
 		t.sets = make(map[string]*tombstoneSpans)
@@ -152,7 +153,8 @@ func (s *tombstoneSpans) splitAt(key []byte) {
 	}
 	old := s.spans[i]
 	// The halves would be too small, or their bounds too long, to be worth keeping.
-	if old.tombstones /= 2; old.tombstones < spanTombstonesMin/2 || len(key) >= spanKeyMax {
+	old.tombstones /= 2
+	if old.tombstones < spanTombstonesMin/2 || len(key) >= spanKeyMax {
 		s.spans = slices.Delete(s.spans, i, i+1)
 		return
 	}
@@ -282,7 +284,8 @@ func (tx *Tx) scanSubRows(s subScan, yield func(name, value []byte) bool) {
 		}
 		if bytes.Compare(low, high) < 0 {
 			for k, v := range tx.scan(s.own, low, high, s.reverse) {
-				if met(k); !yield(k[len(s.prefix):], v) {
+				met(k)
+				if !yield(k[len(s.prefix):], v) {
 					return
 				}
 			}
@@ -290,7 +293,8 @@ func (tx *Tx) scanSubRows(s subScan, yield func(name, value []byte) bool) {
 		if !more {
 			break
 		}
-		if from = []byte(g.to); s.reverse {
+		from = []byte(g.to)
+		if s.reverse {
 			from, to = s.lower, []byte(g.from)
 		}
 	}

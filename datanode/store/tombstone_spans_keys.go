@@ -70,7 +70,8 @@ func (g *keyTombstoneCache) rowAdded(key []byte) {
 		}
 		old := l[i]
 		l = slices.Delete(l, i, i+1)
-		if old.tombstones /= 2; old.proposal != 0 || old.tombstones < spanTombstonesMin/2 || len(key) >= spanKeyMax {
+		old.tombstones /= 2
+		if old.proposal != 0 || old.tombstones < spanTombstonesMin/2 || len(key) >= spanKeyMax {
 			return l
 		}
 		for _, half := range []tombstoneSpan{{string(key) + "\x00", old.to, old.tombstones}, {old.from, string(key), old.tombstones}} {
@@ -125,11 +126,13 @@ func (g *keyTombstoneCache) confirmOrRemove(number uint64, empty bool) {
 		}
 		l[i].proposal = 0
 		if i+1 < len(l) && l[i+1].proposal == 0 && l[i+1].from == l[i].to {
-			l[i].to, l[i].tombstones = l[i+1].to, l[i].tombstones+l[i+1].tombstones
+			l[i].to = l[i+1].to
+			l[i].tombstones += l[i+1].tombstones
 			l = slices.Delete(l, i+1, i+2)
 		}
 		if i > 0 && l[i-1].proposal == 0 && l[i-1].to == l[i].from {
-			l[i-1].to, l[i-1].tombstones = l[i].to, l[i-1].tombstones+l[i].tombstones
+			l[i-1].to = l[i].to
+			l[i-1].tombstones += l[i].tombstones
 			l = slices.Delete(l, i, i+1)
 		}
 		return l.evict()
@@ -199,7 +202,8 @@ func (tx *Tx) scanKeyRows(own ownWrites, lower, upper []byte) iter.Seq2[[]byte, 
 			if bytes.Compare(from, high) < 0 {
 				tx.reader.countSkipped = true
 				for k, v := range tx.scan(own, from, high, false) {
-					if met(k); !yield(k, v) {
+					met(k)
+					if !yield(k, v) {
 						return
 					}
 					from = append(append(from[:0], k...), 0)

@@ -205,7 +205,9 @@ func (n *Namespace) Begin(tx *Tx, opts TxOptions) (begun bool) {
 		}
 		tx.queue.reservation = backpressure.reserve(n, opts.Bytes)
 	}
-	tx.store, tx.ns, tx.opts = n.store, n, opts
+	tx.store = n.store
+	tx.ns = n
+	tx.opts = opts
 	if opts.Bytes >= HeavyBytes {
 		tx.opts.acquireSlot(n.heavySlots.Slots(heavyTxMax)) // Wait for the slot before taking any lock.
 		tx.mem.heavy = true
@@ -215,20 +217,29 @@ func (n *Namespace) Begin(tx *Tx, opts TxOptions) (begun bool) {
 		return false
 	}
 	if opts.Admission != nil {
-		if tx.opts.refused = placement.Check(*opts.Admission, n.CopyState()); tx.opts.refused != nil {
+		tx.opts.refused = placement.Check(*opts.Admission, n.CopyState())
+		if tx.opts.refused != nil {
 			n.unlock(&tx.opts)
 			tx.releaseReservations()
 			return false
 		}
 	}
-	tx.locked, tx.mem.peeking, tx.mem.committing = true, false, false
+	tx.locked = true
+	tx.mem.peeking = false
+	tx.mem.committing = false
 	tx.mem.meter.Reset(opts.Memory)
 	tx.durability = Durability(n.durability.Load())
 	tx.purged = n.purged.Load()
-	tx.clock, tx.isImport = n.store.opts.Now().UnixMilli(), false
+	tx.clock = n.store.opts.Now().UnixMilli()
+	tx.isImport = false
 	tx.now = tx.clock
-	tx.dependsOn, tx.queue.inSet = 0, false
-	tx.entry.kind, tx.entry.subject, tx.index, tx.reader.slowReads, tx.reader.writesScanned = replog.KindData, 0, 0, 0, 0
+	tx.dependsOn = 0
+	tx.queue.inSet = false
+	tx.entry.kind = replog.KindData
+	tx.entry.subject = 0
+	tx.index = 0
+	tx.reader.slowReads = 0
+	tx.reader.writesScanned = 0
 	tx.reader.pageLoads = 0
 	tx.expired = txExpiry{batchesAtBegin: n.expiry.batches.Load()}
 	return true
@@ -244,7 +255,9 @@ func (tx *Tx) LockReleased() <-chan struct{} { return tx.opts.freed }
 func (tx *Tx) End() {
 	tx.release()
 	tx.closeSnapshot()
-	tx.store, tx.ns, tx.changes.listener = nil, nil, nil
+	tx.store = nil
+	tx.ns = nil
+	tx.changes.listener = nil
 	tx.access = txAccess{rows: tx.access.rows[:0], held: tx.access.held[:0]}
 }
 
@@ -269,18 +282,23 @@ func (tx *Tx) release() {
 	}
 	tx.keys.reset()
 	tx.others.reset()
-	tx.replaced, tx.spare = nil, nil
+	tx.replaced = nil
+	tx.spare = nil
 	tx.growth = txGrowth{spaces: tx.growth.spaces[:0]}
 	tx.spill.reset(tx.store)
 	tx.trims = trim.Budget{}
 	clear(tx.ranges)
-	tx.ranges, tx.remap = tx.ranges[:0], tx.remap[:0]
+	tx.ranges = tx.ranges[:0]
+	tx.remap = tx.remap[:0]
 	clear(tx.entry.order)
 	clear(tx.changes.touched)
-	tx.entry.order, tx.changes.touched = tx.entry.order[:0], tx.changes.touched[:0]
-	tx.reader.spans, tx.reader.ranks = nil, nil
+	tx.entry.order = tx.entry.order[:0]
+	tx.changes.touched = tx.changes.touched[:0]
+	tx.reader.spans = nil
+	tx.reader.ranks = nil
 	tx.entry.reset()
-	tx.functions, tx.flushID = txFunctions{}, 0
+	tx.functions = txFunctions{}
+	tx.flushID = 0
 	tx.releaseReservations()
 }
 

@@ -48,7 +48,8 @@ func HoldAccesses(tx *Tx) {
 	a := &tx.access
 	for _, i := range a.rows {
 		if p := &tx.keys.rows[i]; p.accessed {
-			if p.accessed = false; p.exists {
+			p.accessed = false
+			if p.exists {
 				a.held = append(a.held, heldAccess{p.hash, p.hasExpiry()})
 			}
 		}
@@ -56,7 +57,8 @@ func HoldAccesses(tx *Tx) {
 			RecordAccesses(tx)
 		}
 	}
-	a.recording, a.rows = false, a.rows[:0]
+	a.recording = false
+	a.rows = a.rows[:0]
 }
 
 // RecordAccesses reports the held accesses to the tracker. It must precede the commit.

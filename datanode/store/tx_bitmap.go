@@ -50,7 +50,8 @@ func (tx *Tx) SetBit(db DB, key []byte, row *Row, bit uint64) {
 		}
 		tx.chargeMemory(len(k))
 		p = tx.others.add(hash, k)
-		p.value, p.exists = piece, exists
+		p.value = piece
+		p.exists = exists
 	}
 	first := !p.dirty
 	if first {
@@ -80,5 +81,7 @@ func (tx *Tx) padPiece(p *txRow, row *Row, offset uint64) {
 	}
 	row.Bytes += uint64(size - len(p.value))
 	tx.others.markChanged(p)
-	p.value, p.exists, p.reusable = padded, true, reusable
+	p.value = padded
+	p.exists = true
+	p.reusable = reusable
 }

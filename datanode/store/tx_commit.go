@@ -14,7 +14,8 @@ func (tx *Tx) Commit(d Durability) error {
 	case !tx.hasWrites():
 		return tx.commitUnchanged(d)
 	default:
-		if tx.queue.err = tx.prepareEntry(); tx.queue.err == nil {
+		tx.queue.err = tx.prepareEntry()
+		if tx.queue.err == nil {
 			tx.queue.err = tx.store.commit(tx)
 		}
 	}
@@ -128,7 +129,8 @@ func PrepareForSet(tx *Tx, bytesMax int) (mustAdd bool) {
 // the transaction's TxOptions.Waits, since another goroutine may have begun it.
 func (set *CommitSet) Add(tx *Tx, waits func()) {
 	tx.opts.Waits = waits
-	if tx.queue.err = tx.store.checkCommit(tx); tx.queue.err == nil {
+	tx.queue.err = tx.store.checkCommit(tx)
+	if tx.queue.err == nil {
 		set.txs = append(set.txs, tx)
 	}
 }

@@ -54,7 +54,8 @@ func (tx *Tx) putReusingMemory(p *txRow, r *Row) {
 // commands, because all earlier results of Get and Read for a key that was written afterwards become invalid.
 func (tx *Tx) ReuseReplacedValues() {
 	if tx.replaced != nil {
-		tx.spare, tx.replaced = tx.replaced, nil
+		tx.spare = tx.replaced
+		tx.replaced = nil
 	}
 	FreeKeyRows(tx)
 	if tx.others.compactionDue() {
@@ -105,7 +106,9 @@ func (tx *Tx) loadPiece(k []byte) *txRow {
 		if value, exists := tx.readMember(h, k, false); exists {
 			tx.chargeMemory(len(k))
 			p = tx.others.add(h, k)
-			p.value, p.exists, p.reusable = value, true, len(value) < arena.LargeBytes
+			p.value = value
+			p.exists = true
+			p.reusable = len(value) < arena.LargeBytes
 		}
 	}
 	return p
@@ -128,7 +131,10 @@ func (tx *Tx) WritePiece(db DB, key []byte, row *Row, name []byte, offset int, d
 	copy(value[offset:], data)
 	newBuffer := !p.dirty || cap(value) != cap(p.value)
 	tx.others.markChanged(p)
-	p.value, p.exists, p.dirty, p.reusable = value, true, true, reusable
+	p.value = value
+	p.exists = true
+	p.dirty = true
+	p.reusable = reusable
 	tx.notify(db, key, Written)
 	if newBuffer && len(tx.spill.versions) > 0 {
 		tx.trackAndMaybeSpill(p, db, key, row.Version)

@@ -25,7 +25,9 @@ func (e *txEntry) reset() {
 	if cap(e.records) > arena.RetainMax {
 		e.records = nil
 	}
-	e.records, e.count, e.deltas = e.records[:0], 0, e.deltas[:0]
+	e.records = e.records[:0]
+	e.count = 0
+	e.deltas = e.deltas[:0]
 }
 
 // needsOwnEntry reports whether the transaction needs a log entry of its own. Only plain data writes can share an entry.
@@ -74,7 +76,8 @@ func (tx *Tx) encode() error {
 	for _, p := range tx.entry.order {
 		b = p.appendTo(b)
 	}
-	tx.entry.records, tx.entry.count = b, uint32(len(tx.ranges)+len(tx.entry.order))
+	tx.entry.records = b
+	tx.entry.count = uint32(len(tx.ranges) + len(tx.entry.order))
 	return nil
 }
 
@@ -118,7 +121,10 @@ func (tx *Tx) accountKeyRow(ks *keyspace, p *txRow) {
 	c.add(p.old, -1)
 	now := p.currentMeta(len(key))
 	c.add(now, 1)
-	d.Keys, d.Bytes, d.Expires, d.Timed = d.Keys+c.Keys, d.Bytes+c.Bytes, d.Expires+c.Expires, d.Timed+c.Timed
+	d.Keys += c.Keys
+	d.Bytes += c.Bytes
+	d.Expires += c.Expires
+	d.Timed += c.Timed
 	if p.old.ExpireMS != 0 && p.old.ExpireMS <= tx.now {
 		tx.expired.keys++
 	}

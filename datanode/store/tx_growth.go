@@ -58,7 +58,12 @@ func (tx *Tx) setKeyRow(p *txRow, value []byte, quiet bool) {
 	if tx.growth.active {
 		tx.growth.addRowDelta(p, -1)
 	}
-	p.value, p.exists, p.loaded, p.dirty, p.quiet, p.reusable = value, value != nil, true, true, quiet, false
+	p.value = value
+	p.exists = value != nil
+	p.loaded = true
+	p.dirty = true
+	p.quiet = quiet
+	p.reusable = false
 	p.cached = notCached
 	if tx.growth.active {
 		tx.growth.addRowDelta(p, 1)

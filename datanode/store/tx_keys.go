@@ -140,7 +140,8 @@ func (tx *Tx) Delete(db DB, key []byte) (existed bool) {
 func (tx *Tx) discardOldValue(db DB, key, value []byte, spread bool, version uint64) {
 	var old Row
 	old.mustDecode(value)
-	if count := tx.store.opts.CountFields; count != nil && old.expiryState(tx.now) == Emptied {
+	count := tx.store.opts.CountFields
+	if count != nil && old.expiryState(tx.now) == Emptied {
 		tx.expired.fields += count(old)
 	}
 	if !old.Spread || (spread && version == old.Version) {
@@ -164,13 +165,17 @@ func (tx *Tx) write(key, value []byte) *txRow {
 	tx.opts.Work.Spend(work.Copy(len(value)))
 	row := tx.nonKeyRowForWrite(key)
 	tx.reserveRowMemory(len(value))
-	row.value, row.exists, row.dirty = tx.others.Copy(value), true, true
+	row.value = tx.others.Copy(value)
+	row.exists = true
+	row.dirty = true
 	return row
 }
 
 func (tx *Tx) remove(key []byte) {
 	row := tx.nonKeyRowForWrite(key)
-	row.value, row.exists, row.dirty = nil, false, true
+	row.value = nil
+	row.exists = false
+	row.dirty = true
 }
 
 // nonKeyRowForWrite returns a row of tx.others for the caller to change, and adds it if necessary.

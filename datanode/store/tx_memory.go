@@ -191,7 +191,8 @@ func (tx *Tx) AddSize(n int) {
 // release returns the transaction's semaphore slots and its share of the memory budget.
 func (m *txMemory) release(ns *Namespace) {
 	m.meter.Reset(nil)
-	m.working, m.retained = 0, 0
+	m.working = 0
+	m.retained = 0
 	if m.heavy {
 		ns.heavySlots.Release()
 		m.heavy = false

@@ -73,7 +73,8 @@ type KeyPrefetch struct {
 func (p *KeyPrefetch) Add(n *Namespace, db int, key []byte) {
 	if ks := n.dbs[db].Load(); ks != nil && len(key) <= PrefetchNameMax && len(p.queue) < prefetchRowsMax {
 		p.row = appendKeyRow(p.row[:0], ks.prefix, key)
-		p.store, p.queue = n.store, append(p.queue, n.cacheID(xxhash.Sum64(p.row), p.row))
+		p.store = n.store
+		p.queue = append(p.queue, n.cacheID(xxhash.Sum64(p.row), p.row))
 	}
 }
 
@@ -83,7 +84,8 @@ func (p *KeyPrefetch) Run() {
 		p.store.rowCache.PrefetchSlots(p.queue)
 		p.store.prefetchValues(p.queue)
 	}
-	p.store, p.queue = nil, p.queue[:0]
+	p.store = nil
+	p.queue = p.queue[:0]
 }
 
 // CachedCollectionVersion returns the version number that is part of the row keys of a large collection's members. It returns

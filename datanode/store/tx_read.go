@@ -64,7 +64,9 @@ func (tx *Tx) loadMeta(db DB, key []byte) (p *txRow, read bool) {
 		tx.readKeyRow(p, len(key))
 		return p, true
 	}
-	p.old, p.exists, p.loaded = m, m.Exists, !m.Exists
+	p.old = m
+	p.exists = m.Exists
+	p.loaded = !m.Exists
 	return p, false
 }
 
@@ -73,7 +75,8 @@ func (tx *Tx) findOrAddKeyRow(db DB, key []byte) (p *txRow, fresh bool) {
 	tx.opts.Work.Spend(work.CachedRead)
 	tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, key)
 	h := xxhash.Sum64(tx.key)
-	if p = tx.keys.find(h, tx.key); p == nil {
+	p = tx.keys.find(h, tx.key)
+	if p == nil {
 		p, fresh = tx.keys.add(h, tx.key), true
 	}
 	if tx.access.recording {
@@ -94,12 +97,16 @@ func (tx *Tx) loadKeyRow(db DB, key []byte) *txRow {
 // readKeyRow loads the main row of a Redis key that the transaction has not changed. userKey is the length of the Redis
 // key.
 func (tx *Tx) readKeyRow(p *txRow, userKey int) {
-	p.loaded, p.value, p.exists, p.old = true, nil, false, rowcache.Meta{}
+	p.loaded = true
+	p.value = nil
+	p.exists = false
+	p.old = rowcache.Meta{}
 	if tx.purged {
 		return
 	}
 	if tx.snapshot != nil {
-		if p.value, p.exists = tx.readUncached(&tx.keys, p.key); p.exists {
+		p.value, p.exists = tx.readUncached(&tx.keys, p.key)
+		if p.exists {
 			var r Row
 			r.mustDecode(p.value)
 			p.old, _ = metaOf(userKey, p.value, &r)
@@ -109,7 +116,9 @@ func (tx *Tx) readKeyRow(p *txRow, userKey int) {
 	name := tx.ns.cacheID(p.hash, p.key)
 	found := tx.store.rowCache.GetOrBorrow(name, p.key, &tx.keys.Arena, len(tx.keys.packedReads) < borrowedRowsMax)
 	tx.reserveRowMemory(0)
-	if p.value, p.exists = found.Value, found.Exists; !found.Hit && !tx.store.filter.definitelyAbsent(p.hash, false) {
+	p.value = found.Value
+	p.exists = found.Exists
+	if !found.Hit && !tx.store.filter.definitelyAbsent(p.hash, false) {
 		p.value, p.exists = tx.readUncached(&tx.keys, p.key)
 	}
 	kind := rowcache.KeyRow
@@ -224,7 +233,8 @@ func (tx *Tx) beginTimedRead() readStart {
 
 // endTimedRead reports whether a read has probably waited for the disk. If so, it counts the read and calls TxOptions.Waits.
 func (tx *Tx) endTimedRead(began readStart) (waited bool) {
-	if waited = tx.store.reads.waitedForDiskSince(began); waited {
+	waited = tx.store.reads.waitedForDiskSince(began)
+	if waited {
 		tx.reader.slowReads++
 		tx.opts.beforeWait()
 	}

@@ -61,7 +61,9 @@ func (s *rowSet) reset() {
 	s.packedReads = s.packedReads[:0]
 	s.order.reset()
 	if cap(s.rows) > rowsMax {
-		s.rows, s.table, s.packedReads = nil, nil, nil
+		s.rows = nil
+		s.table = nil
+		s.packedReads = nil
 	}
 	if len(s.rows) >= smallSet {
 		clear(s.table)
@@ -137,7 +139,8 @@ func (s *rowSet) deleteFunc(gone func(*txRow) bool) {
 	}
 	s.compaction.lastSize = min(s.compaction.lastSize, s.Size)
 	clear(s.rows[len(kept):])
-	if s.rows = kept; len(kept) >= smallSet {
+	s.rows = kept
+	if len(kept) >= smallSet {
 		s.rehash(len(s.table))
 	}
 }

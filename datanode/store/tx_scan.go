@@ -114,7 +114,8 @@ const reportRows = 1024
 func (tx *Tx) scan(own ownWrites, lower, upper []byte, reverse bool) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
 		v := tx.reader.snapshot
-		if tx.reader.snapshot = nil; v == nil { // This is the first scan, or an enclosing scan is using the saved snapshot.
+		tx.reader.snapshot = nil
+		if v == nil { // This is the first scan, or an enclosing scan is using the saved snapshot.
 			v = tx.newSnapshot()
 		}
 		defer func() {

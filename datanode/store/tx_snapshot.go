@@ -36,11 +36,16 @@ func (n *Namespace) BeginSnapshot(tx *Tx) error {
 		s.life.users.Done()
 		return err
 	}
-	tx.store, tx.ns, tx.opts = s, n, TxOptions{}
+	tx.store = s
+	tx.ns = n
+	tx.opts = TxOptions{}
 	lifetime := cmp.Or(s.life.ctx, context.Background()) // A store that is being opened or verified has no context.
 	tx.snapshot = &txSnapshot{snapshot: v, index: s.applied.Load().Index, reader: s.disk.readers.add(lifetime, n.tenant())}
-	tx.purged, tx.durability, tx.clock = n.purged.Load(), Durability(n.durability.Load()), s.opts.Now().UnixMilli()
-	tx.now, tx.isImport = tx.clock, false
+	tx.purged = n.purged.Load()
+	tx.durability = Durability(n.durability.Load())
+	tx.clock = s.opts.Now().UnixMilli()
+	tx.now = tx.clock
+	tx.isImport = false
 	for i := range Databases {
 		ks := n.database(i)
 		tx.remap = append(tx.remap, remap{i, ks})
@@ -85,7 +90,8 @@ func (tx *Tx) eachSnapshotKey(db DB, yield func(key []byte, r Row) bool) {
 	prefix := append(append([]byte(nil), db.ks.prefix...), kindKey)
 	visits := 0
 	for k, v := range tx.scan(ownWrites{}, prefix, prefixEnd(prefix), false) {
-		if visits++; visits%yieldVisits == 0 {
+		visits++
+		if visits%yieldVisits == 0 {
 			tx.store.opts.Yield()
 		}
 		var r Row
@@ -95,9 +101,12 @@ func (tx *Tx) eachSnapshotKey(db DB, yield func(key []byte, r Row) bool) {
 		}
 		tx.FreeReadRows()
 		p := tx.keys.add(xxhash.Sum64(k), k)
-		p.value, p.exists, p.loaded = tx.keys.Copy(v), true, true
+		p.value = tx.keys.Copy(v)
+		p.exists = true
+		p.loaded = true
 		r = Row{}
-		if r.mustDecode(p.value); !yield(p.key[len(prefix):], r) {
+		r.mustDecode(p.value)
+		if !yield(p.key[len(prefix):], r) {
 			return
 		}
 	}
@@ -119,7 +128,8 @@ func (v *txSnapshot) clone() *snapshot {
 	w := snapshotPool.Get().(*snapshot)
 	it := v.cloneIterator()
 	v.buffers.pin() // This can't fail, because v has already pinned the buffers.
-	w.buffers, w.views = v.buffers, append(w.views[:0], v.views...)
+	w.buffers = v.buffers
+	w.views = append(w.views[:0], v.views...)
 	w.pebble.it = it
 	w.initCursors()
 	return w
@@ -135,7 +145,8 @@ func (v *txSnapshot) get(tx *Tx, key []byte) (value []byte, exists bool) {
 	}
 	r := &tx.reader.points
 	if r.iter == nil {
-		r.iter, r.counted = v.cloneIterator(), 0
+		r.iter = v.cloneIterator()
+		r.counted = 0
 	}
 	defer tx.endTimedRead(tx.beginTimedRead())
 	r.read(tx.ns, key, true, func(found []byte) { value, exists = found, true })

@@ -100,13 +100,15 @@ func (tx *Tx) trackAndMaybeSpill(p *txRow, db DB, key []byte, version uint64) {
 		return
 	}
 	if m.ks == nil {
-		m.ks, m.key = db.ks, append([]byte(nil), key...)
+		m.ks = db.ks
+		m.key = append([]byte(nil), key...)
 	}
 	size := p.memoryBytes() + recordLengths
 	m.pendingBytes += size
 	tx.spill.pendingBytes += size
 	p.versionSlot = uint16(i + 1)
-	if tx.spill.pendingRows++; tx.spill.pendingBytes >= spillThresholdBytes || tx.spill.pendingRows >= spillThresholdRows {
+	tx.spill.pendingRows++
+	if tx.spill.pendingBytes >= spillThresholdBytes || tx.spill.pendingRows >= spillThresholdRows {
 		tx.spill.pendingRows = 0
 		tx.spillRows(0)
 	}
@@ -169,7 +171,8 @@ func (tx *Tx) spillRows(least int) {
 	}
 	for _, p := range tx.entry.order {
 		s.entry.records = p.appendTo(s.entry.records)
-		if s.entry.count++; len(s.entry.records) >= s.store.spillStepBytes() {
+		s.entry.count++
+		if len(s.entry.records) >= s.store.spillStepBytes() {
 			s.commitSpillStep()
 		}
 	}
@@ -224,7 +227,8 @@ func (tx *Tx) commitSpillStep() {
 // refer to the value, so its rows can be discarded.
 func (tx *Tx) AbandonCollectionVersion(version uint64) {
 	if m, _ := tx.spill.find(version); m != nil {
-		m.referenced, m.dropped = false, true
+		m.referenced = false
+		m.dropped = true
 	}
 }
 
@@ -259,7 +263,11 @@ func (tx *Tx) beginSpillStep() *Tx {
 	if s.store == nil {
 		s.queue.deadline = time.Now().Add(admissionWaitMax)
 	}
-	s.store, s.ns, s.clock, s.now, s.entry.kind = tx.store, tx.ns, tx.clock, tx.now, replog.KindData
+	s.store = tx.store
+	s.ns = tx.ns
+	s.clock = tx.clock
+	s.now = tx.now
+	s.entry.kind = replog.KindData
 	s.opts = TxOptions{Write: true, Revision: tx.opts.Revision, Frees: tx.opts.Frees, Bytes: tx.opts.Bytes, Waits: tx.opts.Waits, Admission: tx.opts.Admission}
 	s.opts.unpaced = tx.opts.unpaced
 	s.timer = tx.timer
@@ -290,7 +298,8 @@ func (tx *Tx) deleteRangesInSteps() error {
 				break
 			}
 			s.entry.reset()
-			s.entry.records, s.entry.count = appendRecord(s.entry.records, byte(pebble.InternalKeyKindRangeDelete), r.from, to), 1
+			s.entry.records = appendRecord(s.entry.records, byte(pebble.InternalKeyKindRangeDelete), r.from, to)
+			s.entry.count = 1
 			if err := tx.store.commit(s); err != nil {
 				return err
 			}
@@ -310,12 +319,17 @@ func (s *txSpill) reset(store *Store) {
 	}
 	clear(s.versions)
 	s.rangeDeleted = false
-	s.pendingBytes, s.pendingRows, s.spilledBytes = 0, 0, 0
-	if s.versions = s.versions[:0]; cap(s.versions) > newVersionsRetained {
+	s.pendingBytes = 0
+	s.pendingRows = 0
+	s.spilledBytes = 0
+	s.versions = s.versions[:0]
+	if cap(s.versions) > newVersionsRetained {
 		s.versions = nil
 	}
 	if s.step != nil {
 		s.step.entry.reset()
-		s.step.store, s.step.ns, s.step.opts = nil, nil, TxOptions{}
+		s.step.store = nil
+		s.step.ns = nil
+		s.step.opts = TxOptions{}
 	}
 }

@@ -100,7 +100,8 @@ func (tx *Tx) GetConstantSubRow(db DB, key []byte, version uint64, name []byte) 
 	}
 	id := tx.ns.cacheID(h, k)
 	found := tx.store.rowCache.Get(id, k, &tx.others.Arena)
-	if tx.reserveRowMemory(0); found.Exists {
+	tx.reserveRowMemory(0)
+	if found.Exists {
 		return found.Value, true
 	}
 	value, exists := tx.readUncached(&tx.others, k)
@@ -137,7 +138,8 @@ func (tx *Tx) PutSubRow(db DB, key []byte, version uint64, s Sub, name, value []
 	}
 	var p *txRow
 	if s.isRanked(name) {
-		if p = tx.toggleRankedRow(k, true); s == SubTime {
+		p = tx.toggleRankedRow(k, true)
+		if s == SubTime {
 			tx.expired.added++
 		}
 	} else {
@@ -160,7 +162,9 @@ func (tx *Tx) PutMemberNoCopy(db DB, key []byte, version uint64, name, value []b
 	p := tx.nonKeyRowForWrite(tx.subKey(db, key, version, SubMember, name))
 	tx.reserveRowMemory(len(value))
 	tx.others.Size += len(value)
-	p.value, p.exists, p.dirty = value, true, true
+	p.value = value
+	p.exists = true
+	p.dirty = true
 	tx.trackAndMaybeSpill(p, db, key, version)
 }
 
@@ -184,7 +188,8 @@ func (tx *Tx) DeleteSubRow(db DB, key []byte, version uint64, s Sub, name []byte
 func (tx *Tx) toggleRankedRow(key []byte, exists bool) *txRow {
 	p := tx.nonKeyRowForWrite(key)
 	if p.exists != exists || !p.dirty {
-		p.exists, p.dirty = exists, !p.dirty
+		p.exists = exists
+		p.dirty = !p.dirty
 		tx.reader.rankChanged(key, exists)
 	}
 	return p
@@ -204,7 +209,8 @@ func (tx *Tx) DeleteSubRowRange(db DB, key []byte, version uint64, s Sub, from, 
 	r := span{append(prefix[:n:n], from...), append(prefix[:n:n], to...)}
 	tx.eachWriteSetRow(&tx.others, r.from, r.to, writeindex.Live, func(p *txRow) {
 		tx.others.markChanged(p)
-		p.value, p.exists = nil, false
+		p.value = nil
+		p.exists = false
 	})
 	tx.others.order.hidden.Add(writeindex.Range{From: r.from, To: r.to})
 	tx.ranges = append(tx.ranges, r)

@@ -85,7 +85,8 @@ func (w *Watched) AppendHashes(dst []uint64) []uint64 {
 func (w *Watched) Watch(tx *Tx, db DB, key []byte, fieldMS int64) {
 	ns := tx.ns
 	if len(w.keys) == 0 {
-		w.ns, w.epoch = ns, tx.store.applied.Load().Epoch
+		w.ns = ns
+		w.epoch = tx.store.applied.Load().Epoch
 	}
 	if w.ns != ns {
 		return // Changed will return true anyway, because the earlier keys belong to another Namespace.
@@ -100,7 +101,8 @@ func (w *Watched) Watch(tx *Tx, db DB, key []byte, fieldMS int64) {
 	}
 	all := &ns.watches
 	all.mu.Lock()
-	if k.of = all.keys[k.watchKey]; k.of == nil {
+	k.of = all.keys[k.watchKey]
+	if k.of == nil {
 		k.of = new(watch)
 		if all.keys == nil {
 			all.keys = make(map[watchKey]*watch)
@@ -177,7 +179,8 @@ func (w *Watched) Release() {
 	all.mu.Lock()
 	for i := range w.keys {
 		k := &w.keys[i]
-		if k.of.refs--; k.of.refs == 0 {
+		k.of.refs--
+		if k.of.refs == 0 {
 			delete(all.keys, k.watchKey)
 		}
 	}

@@ -30,7 +30,9 @@ type writeOrder struct {
 
 func (o *writeOrder) reset() {
 	o.index.Clear()
-	o.hidden, o.visited, o.stale = nil, 0, nil
+	o.hidden = nil
+	o.visited = 0
+	o.stale = nil
 }
 
 // markChanged must be called when a row's value, or whether it exists or is dirty, changes.
@@ -90,7 +92,8 @@ type ownWrites struct {
 
 // openWriteCursor returns the current rows of s for a scan, which must call close at its end.
 func (tx *Tx) openWriteCursor(s *rowSet) ownWrites {
-	if tx.orderedWrites(s); s.order.index.Len() == 0 && len(s.order.hidden) == 0 {
+	tx.orderedWrites(s)
+	if s.order.index.Len() == 0 && len(s.order.hidden) == 0 {
 		return ownWrites{}
 	}
 	return ownWrites{&s.order, s.order.index.Pin(), tx.spill.count}
@@ -164,7 +167,8 @@ const (
 )
 
 func (r *deletedRun) add(keys writeindex.Range, steps int) {
-	r.keys, r.steps = r.keys.Union(keys), r.steps+steps
+	r.keys = r.keys.Union(keys)
+	r.steps += steps
 }
 
 // cacheDeletedRunIfCostly makes a run a hidden range if passing it was expensive. It doesn't after a spill, which may have stored a

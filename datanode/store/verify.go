@@ -125,7 +125,8 @@ func (v *verifier) openAndVerifyRows() (err error) {
 		v.reportRecoveryError(failed)
 	}
 	if s.log != nil {
-		if v.sum.Entries, err = s.log.Verify(v.ctx, v.report); err != nil {
+		v.sum.Entries, err = s.log.Verify(v.ctx, v.report)
+		if err != nil {
 			return err
 		}
 	}
@@ -143,7 +144,8 @@ func (v *verifier) openAndVerifyRows() (err error) {
 		return nil
 	}
 	if failed == nil {
-		v.replayed, v.sum.Applied = true, s.Applied()
+		v.replayed = true
+		v.sum.Applied = s.Applied()
 	}
 	v.sum.Copies = make(map[uint64]placement.Copy)
 	for _, id := range s.MovedNamespaces() {

@@ -39,7 +39,8 @@ func (a *keyspaceAudit) checkFieldExpiries(key []byte, r Row) {
 		if _, ok := a.get(append(members[:len(members):len(members)], field...)); !ok {
 			a.reportProblem("%s has an expiry time for %s, but no such field", quote(key), quote(field))
 		}
-		if last = int64(binary.BigEndian.Uint64(ms)); first == 0 {
+		last = int64(binary.BigEndian.Uint64(ms))
+		if first == 0 {
 			first = last
 		}
 	}

@@ -152,7 +152,8 @@ func (v *verifier) verifyRange(n *Namespace, lower, upper []byte) (rows uint64, 
 	}
 	var a *keyspaceAudit
 	for ok := it.First(); ok; ok = it.Next() {
-		if rows++; rows%1024 == 0 && v.ctx.Err() != nil {
+		rows++
+		if rows%1024 == 0 && v.ctx.Err() != nil {
 			return rows, nil, errors.Join(v.ctx.Err(), it.Close())
 		}
 		value, err := it.ValueAndErr()
@@ -170,7 +171,8 @@ func (v *verifier) verifyRange(n *Namespace, lower, upper []byte) (rows uint64, 
 		}
 		a.checkRow(k, it.Key(), value)
 	}
-	if broken = it.Close(); broken == nil {
+	broken = it.Close()
+	if broken == nil {
 		a.checkCounters()
 	} else if a != nil {
 		v.clean[a.ks] = a.countersMatch()
@@ -238,7 +240,8 @@ func (a *keyspaceAudit) expectsAllRows() bool { return !a.orphaned && !a.staged 
 func (a *keyspaceAudit) isMoveTarget() bool { return a.ks.ns.CopyState().Phase == placement.Incoming }
 
 func (a *keyspaceAudit) reportProblem(format string, args ...any) {
-	if a.findings++; a.findings <= findingsMax {
+	a.findings++
+	if a.findings <= findingsMax {
 		a.v.reportNamespace(a.ks.ns.id, format, args...)
 	}
 }
@@ -356,7 +359,8 @@ func (a *keyspaceAudit) checkRowGroup(k rowKey, key []byte, version uint64) {
 	a.groups++
 	switch {
 	case layout == keytype.Entries:
-		if a.checkStream(k.kind, key, r); k.kind == kindGroup {
+		a.checkStream(k.kind, key, r)
+		if k.kind == kindGroup {
 			a.checkTags(key, version)
 		}
 		return
@@ -366,7 +370,8 @@ func (a *keyspaceAudit) checkRowGroup(k rowKey, key []byte, version uint64) {
 	}
 	members, size := a.sumSubRows(kindMember, key, version)
 	scores, more := a.sumSubRows(kindScore, key, version)
-	if size += more; r.Timed > 0 {
+	size += more
+	if r.Timed > 0 {
 		_, more = a.sumSubRows(kindTime, key, version)
 		size += more
 	}

@@ -22,7 +22,8 @@ type yieldBudget struct {
 // countRowAndYield counts a row whose key and value total size bytes, and yields if the budget is used up. It reports whether it
 // yielded.
 func (s *yieldBudget) countRowAndYield(size int) (yielded bool) {
-	if s.bytes += rowCostBytes + size; s.bytes < yieldBudgetBytes {
+	s.bytes += rowCostBytes + size
+	if s.bytes < yieldBudgetBytes {
 		return false
 	}
 	s.bytes = 0

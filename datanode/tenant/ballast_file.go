@@ -81,10 +81,12 @@ func (s *Views) growBallastFile() {
 	for b := make([]byte, 768<<10); s.reserved < s.ballastTargetBytes(); {
 		_, _ = random.Read(b) // This never fails.
 		n, err := f.WriteAt(b[:min(int64(len(b)), s.ballastTargetBytes()-s.reserved)], s.reserved)
-		if s.reserved += int64(n); err == nil {
+		s.reserved += int64(n)
+		if err == nil {
 			continue
 		}
-		if b = b[:len(b)/2]; len(b) < reserveWriteMin { // ext4 may reject the whole write if only a part fits.
+		b = b[:len(b)/2]
+		if len(b) < reserveWriteMin { // ext4 may reject the whole write if only a part fits.
 			return
 		}
 	}

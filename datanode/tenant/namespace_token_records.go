@@ -118,7 +118,8 @@ func (t *Token) Rules() *acl.Rules {
 		return nil
 	}
 	r.once.Do(func() {
-		if r.compiled, r.err = acl.Parse(r.text); r.err != nil {
+		r.compiled, r.err = acl.Parse(r.text)
+		if r.err != nil {
 			r.compiled = new(acl.Rules)
 		}
 	})
@@ -167,7 +168,8 @@ func fromNamespace(m *atollpb.Namespace) *Namespace {
 		n.extras.other = other
 	}
 	if len(m.GetShards()) > 0 { // Their records are among the other settings.
-		n.extras.shards, n.extras.activeShards = placement.AllShards(m), placement.ActiveShards(m)
+		n.extras.shards = placement.AllShards(m)
+		n.extras.activeShards = placement.ActiveShards(m)
 	}
 	return n
 }
@@ -206,7 +208,8 @@ func (n *Namespace) proto() *atollpb.Namespace {
 		Eviction: n.Eviction, Placement: n.Placement, ClusterMode: n.ClusterMode,
 	}
 	if n.extras != nil {
-		m.Labels, m.PurgeAtMs = n.extras.labels, n.extras.purgeAtMS
+		m.Labels = n.extras.labels
+		m.PurgeAtMs = n.extras.purgeAtMS
 		proto.Merge(m, n.extras.other)
 	}
 	return m

@@ -177,7 +177,8 @@ func differences[T any](x, y index[T], compare func(a, b *T) int) iter.Seq[*T] {
 			case a == nil && b == nil:
 				return
 			case a == b && &left.items[0] == &right.items[0] && len(left.items) == len(right.items):
-				left.items, right.items = nil, nil
+				left.items = nil
+				right.items = nil
 			case a == b:
 				left.take()
 				right.take()
@@ -206,7 +207,8 @@ func (c *cursor[T]) peek() *T {
 		if len(c.chunks) == 0 {
 			return nil
 		}
-		c.items, c.chunks = c.chunks[0], c.chunks[1:]
+		c.items = c.chunks[0]
+		c.chunks = c.chunks[1:]
 	}
 	return c.items[0]
 }

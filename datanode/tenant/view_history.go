@@ -57,7 +57,8 @@ func (h *history) record(v *View, changes []*Change, nowMS int64) {
 	if nowMS-h.confirmedMS > watchSilenceMax.Milliseconds() {
 		step.SinceMS = h.confirmedMS
 	}
-	h.steps, h.items = append(h.steps, step), h.items+step.recordCount()
+	h.steps = append(h.steps, step)
+	h.items += step.recordCount()
 	h.trim(nowMS)
 }
 
@@ -65,7 +66,8 @@ func (h *history) record(v *View, changes []*Change, nowMS int64) {
 func (h *history) markCurrent(v *View, nowMS int64) {
 	h.confirmedMS = nowMS
 	if h.base == nil && keepsHistory(v) {
-		h.base, h.baseMS = v, nowMS
+		h.base = v
+		h.baseMS = nowMS
 	}
 	h.trim(nowMS)
 }
@@ -91,7 +93,10 @@ func (h *history) trim(nowMS int64) {
 			panic(err) // Unreachable: Install has applied the same changes to the same view.
 		}
 		h.steps[0] = Step{}
-		h.base, h.baseMS, h.steps, h.items = base, oldest.AtMS, h.steps[1:], h.items-oldest.recordCount()
+		h.base = base
+		h.baseMS = oldest.AtMS
+		h.steps = h.steps[1:]
+		h.items -= oldest.recordCount()
 	}
 }
 
@@ -122,7 +127,8 @@ func (s *Views) History(revision uint64) (h History, ok bool) {
 	if all.base == nil {
 		return History{}, false
 	}
-	h.Revision, h.Whole = current.revision, revision < all.base.revision
+	h.Revision = current.revision
+	h.Whole = revision < all.base.revision
 	if h.Whole {
 		h.Steps = slices.Insert(h.Steps, 0, Step{AtMS: all.baseMS, Changes: []*Change{all.base.FullChange()}})
 		return h, true
@@ -135,7 +141,8 @@ func (s *Views) History(revision uint64) (h History, ok bool) {
 // view. The errors are ErrGap, ErrOtherCluster and ErrIncomplete.
 func (v *View) Apply(step Step) (_ *View, err error) {
 	for _, c := range step.Changes {
-		if v, err = v.apply(c); err != nil {
+		v, err = v.apply(c)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -147,7 +154,10 @@ func (v *View) Apply(step Step) (_ *View, err error) {
 func (v *View) SameTenants(other *View) bool {
 	settings := func(c *atollpb.ClusterInfo) *atollpb.ClusterInfo {
 		c = proto.CloneOf(c)
-		c.ModifiedRevision, c.MetadataNodes, c.Authorities, c.Backups = 0, nil, nil, nil
+		c.ModifiedRevision = 0
+		c.MetadataNodes = nil
+		c.Authorities = nil
+		c.Backups = nil
 		c.Lineage = nil
 		return c
 	}
@@ -165,7 +175,8 @@ func EncodeSteps(steps []Step) (b []byte, err error) {
 	b = appendHeader(nil, stepsMagic)
 	for _, step := range steps {
 		b = le.AppendUint64(le.AppendUint64(b, uint64(step.SinceMS)), uint64(step.AtMS))
-		if b, err = appendRecord(b, changeFrames(step.Changes)); err != nil {
+		b, err = appendRecord(b, changeFrames(step.Changes))
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -248,7 +248,8 @@ func (s *Views) persist(v *View, full bool, changes []*Change) error {
 // startLog starts an empty view.log. If base is set, it first writes v to view.base.
 func (s *Views) startLog(v *View, base bool) (err error) {
 	if base {
-		if s.baseBytes, err = writeBase(s.fs, s.dir, v); err != nil {
+		s.baseBytes, err = writeBase(s.fs, s.dir, v)
+		if err != nil {
 			return err
 		}
 	} else {
@@ -264,7 +265,8 @@ func (s *Views) startLog(v *View, base bool) (err error) {
 			return err
 		}
 	}
-	if s.log, err = newLog(s.fs, s.dir); err != nil {
+	s.log, err = newLog(s.fs, s.dir)
+	if err != nil {
 		return err
 	}
 	s.logBytes = headerBytes
@@ -307,7 +309,8 @@ func changeFrames(changes []*Change) iter.Seq[*atollpb.ViewFrame] {
 func (s *Views) retainRecentDeltas(old *View, changes []*Change) {
 	for _, c := range changes {
 		if c.Full || old == nil {
-			s.ring, s.ringItems = nil, 0
+			s.ring = nil
+			s.ringItems = 0
 			continue
 		}
 		s.ring = append(s.ring, c)

@@ -70,7 +70,8 @@ func appendRecord(b []byte, frames func(func(*atollpb.ViewFrame) bool)) ([]byte,
 	var err error
 	for f := range frames {
 		b = binary.AppendUvarint(b, uint64(proto.Size(f)))
-		if b, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(b, f); err != nil {
+		b, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(b, f)
+		if err != nil {
 			return nil, fmt.Errorf("encode view frame: %w", err)
 		}
 	}
@@ -131,7 +132,8 @@ func load(fsys vfs.FS, dir string) (v *View, dirty bool, err error) {
 	if err != nil || base == nil {
 		return nil, false, err
 	}
-	if v, err = decodeBase(base); err != nil {
+	v, err = decodeBase(base)
+	if err != nil {
 		return nil, false, err
 	}
 	log, err := readFile(fsys, fsys.PathJoin(dir, logName))

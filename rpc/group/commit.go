@@ -18,7 +18,8 @@ func (p Primary) ReplicatedIndexes() (written, synced uint64) {
 // ReplicaOnlyIndexes returns the highest log indexes that are written and fsynced on all replicas that the primary waits for.
 // Unlike ReplicatedIndexes, it ignores the primary's own log.
 func (p Primary) ReplicaOnlyIndexes() (written, synced uint64) {
-	p.Last, p.Synced = math.MaxUint64, math.MaxUint64
+	p.Last = math.MaxUint64
+	p.Synced = math.MaxUint64
 	return p.ReplicatedIndexes()
 }
 

@@ -47,7 +47,8 @@ func (w Watch) GrantLease(r Record, epoch uint64, now time.Duration) (next Watch
 	if w.Deposed || r.IsStale(r.Primary) {
 		return w, false
 	}
-	w.Leased, w.Gone = now, false
+	w.Leased = now
+	w.Gone = false
 	return w, true
 }
 

@@ -219,7 +219,8 @@ func (r Record) withPrimary(c Change, revision uint64) (Record, error) {
 	if old != c.Member.Node && canShrink && othersSuffice {
 		r.InSync = drop(r.InSync, old)
 	}
-	r.Primary, r.Epoch = c.Member, revision
+	r.Primary = c.Member
+	r.Epoch = revision
 	if c.Log.History != r.History { // After a forced promotion, the primary's log may still have the old history id.
 		r.Epochs = []EpochStart{{revision, 1}}
 		return r, nil
@@ -234,8 +235,13 @@ func (r Record) withPrimary(c Change, revision uint64) (Record, error) {
 // are lost. The group's log therefore gets a new history id, so that no node mistakes its own log for a prefix of the
 // new primary's log.
 func (r Record) ForcePrimary(m Member, history string, revision uint64) Record {
-	r.Before, r.Primary, r.InSync = Term{Epoch: r.Epoch, Primary: r.Primary}, m, []Member{m}
-	r.History, r.Epoch, r.Epochs, r.Revision = history, revision, []EpochStart{{revision, 1}}, revision
+	r.Before = Term{Epoch: r.Epoch, Primary: r.Primary}
+	r.Primary = m
+	r.InSync = []Member{m}
+	r.History = history
+	r.Epoch = revision
+	r.Epochs = []EpochStart{{revision, 1}}
+	r.Revision = revision
 	r.Witness = ""
 	return r
 }
@@ -273,7 +279,8 @@ func (r Record) RemoveNode(node string, revision uint64) (Record, error) {
 		return r, ErrPrimary
 	}
 	r.Nodes = slices.DeleteFunc(slices.Clone(r.Nodes), func(n Node) bool { return n.Node == node })
-	r.InSync, r.Revision = drop(r.InSync, node), revision
+	r.InSync = drop(r.InSync, node)
+	r.Revision = revision
 	if !r.MinSet {
 		r.MinInSync = min(r.MinInSync, max(1, r.ActiveNodeCount()))
 	}
@@ -302,7 +309,8 @@ func (r Record) SetFailover(on bool, revision uint64) Record {
 	if on == (r.Failover != Off) {
 		return r
 	}
-	if r.Failover = Off; on {
+	r.Failover = Off
+	if on {
 		r.Failover = Arming
 	}
 	r.Revision = revision

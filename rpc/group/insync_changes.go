@@ -12,7 +12,8 @@ func (p Primary) NextInSyncChange() (next Primary, c Change, ask bool) {
 		return p, Change{Kind: Remove, Revision: p.Known.Revision, Member: m}, true
 	}
 	for i, a := range p.Asked {
-		if at := p.peerIndex(a.Member); at >= 0 && p.Peers[at].Synced >= a.Needs {
+		at := p.peerIndex(a.Member)
+		if at >= 0 && p.Peers[at].Synced >= a.Needs {
 			p.Asked[i].Sent = true
 			return p, Change{Kind: Add, Revision: p.Known.Revision, Member: a.Member}, true
 		}

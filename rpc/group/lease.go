@@ -55,7 +55,8 @@ func Began(now time.Duration) Given { return Given{Last: now, Older: now} }
 // RecordLease records that the member grants a lease to the primary of an epoch.
 func (g Given) RecordLease(epoch uint64, now time.Duration) Given {
 	if epoch != g.Epoch {
-		g.Epoch, g.Older = epoch, g.Last
+		g.Epoch = epoch
+		g.Older = g.Last
 	}
 	g.Last = now
 	return g

@@ -116,14 +116,16 @@ func Begin(self Member, record Record, own Log, synced uint64, vote Vote, note N
 			p.Asked = note.Asked
 		}
 		if note.Settled {
-			p.Opens, p.Settled = 0, true
+			p.Opens = 0
+			p.Settled = true
 		}
 		p.Heir = note.Heir
 	case ledBefore:
 		// This node was already serving in the previous epoch, so all older leases have expired. That epoch's own lease remains
 		// unless it has ended, because this process may run on a copy of the disk.
 		if note.Settled && before.Ended {
-			p.Opens, p.Settled = 0, true
+			p.Opens = 0
+			p.Settled = true
 		}
 	case followedBefore:
 		p.Heir = own.Last
@@ -138,7 +140,8 @@ func Begin(self Member, record Record, own Log, synced uint64, vote Vote, note N
 
 // RecordLocalWrite records the last written and the last fsynced index of the primary's own log.
 func (p Primary) RecordLocalWrite(last, synced uint64) Primary {
-	p.Last, p.Synced = last, synced
+	p.Last = last
+	p.Synced = synced
 	return p
 }
 
@@ -159,8 +162,11 @@ func (p Primary) RecordAck(m Member, written, synced uint64, asked time.Duration
 		p.Peers = append(p.Peers, Peer{Member: m})
 	}
 	peer := &p.Peers[i]
-	peer.Written, peer.Synced = max(peer.Written, written), max(peer.Synced, synced) // Acknowledgements may arrive out of order.
-	peer.Confirmed, peer.Silent = max(peer.Confirmed, asked), false
+	// Acknowledgements may arrive out of order.
+	peer.Written = max(peer.Written, written)
+	peer.Synced = max(peer.Synced, synced)
+	peer.Confirmed = max(peer.Confirmed, asked)
+	peer.Silent = false
 	return p
 }
 
@@ -177,7 +183,8 @@ func (p Primary) MarkUnresponsive(m Member) Primary {
 
 // SetLagging records whether a replica is too slow for the in-sync set. Unlike a silent one, it counts for HasWriteQuorum.
 func (p Primary) SetLagging(m Member, lagging bool) Primary {
-	if i := p.peerIndex(m); i >= 0 && p.Peers[i].Lagging != lagging {
+	i := p.peerIndex(m)
+	if i >= 0 && p.Peers[i].Lagging != lagging {
 		p.Peers = slices.Clone(p.Peers)
 		p.Peers[i].Lagging = lagging
 	}
@@ -191,7 +198,8 @@ func (p Primary) UpdateRecord(r Record) Primary {
 	if r.Epoch != p.Epoch || r.Revision <= p.Known.Revision {
 		return p
 	}
-	p.Known, p.Asked = r, nil
+	p.Known = r
+	p.Asked = nil
 	kept := make([]Peer, 0, len(p.Peers))
 	for _, peer := range p.Peers {
 		if !r.IsStale(peer.Member) || slices.Contains(r.InSync, peer.Member) {

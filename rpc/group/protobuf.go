@@ -73,7 +73,10 @@ func (r Record) WriteProto(g *atollpb.Group) {
 	if r.Before.Epoch != 0 {
 		stored.Before = &atollpb.GroupTerm{Epoch: r.Before.Epoch, Primary: r.Before.Primary.Proto(), Ended: r.Before.Ended, Opened: r.Before.Opened}
 	}
-	g.Record, g.HistoryId, g.Epoch, g.Epochs = stored, r.History, r.Epoch, StartMessages(r.Epochs)
+	g.Record = stored
+	g.HistoryId = r.History
+	g.Epoch = r.Epoch
+	g.Epochs = StartMessages(r.Epochs)
 	g.Primary = r.Primary.Node
 	g.PrimaryIncarnation = r.Primary.Incarnation
 	g.Replicas = nil
