@@ -18,27 +18,36 @@ import (
 // which would avoid a full sync. It is false on a full disk, where the store might not open again.
 func (f *follower) shouldTryRollback(s *store.Store, d *atollpb.FollowDecision) bool {
 	g := f.m.placement().Group
-	return d.GetDiverged() && s != nil && s != f.reopened && !s.DiskFull() && s == f.m.current.Load() && g.GetRecord() != nil &&
-		s.Applied().History == g.GetHistoryId() && s.Applied().Index > s.Log().Committed()
+	if !d.GetDiverged() || s == nil || s.DiskFull() {
+		return false
+	}
+	if s == f.reopened || s != f.m.current.Load() {
+		return false
+	}
+	if g.GetRecord() == nil || s.Applied().History != g.GetHistoryId() {
+		return false
+	}
+	return s.Applied().Index > s.Log().Committed()
 }
 
 // rollBackByReopening closes the store without a flush and opens it again, which drops the uncommitted writes in the write buffers.
 // The node answers LOADING meanwhile.
 func (f *follower) rollBackByReopening(s *store.Store) error {
-	m, applied := f.m, s.Applied().Index
+	m := f.m
+	applied := s.Applied().Index
 	why := "this former primary is rolling back its uncommitted writes"
 	m.blocked.Store(&why)
 	if err := s.CloseUnflushed(); err != nil {
 		return localError(err)
 	}
-	now, err := store.Open(m.cfg.Options(m.disk.StorePath(m.number)))
+	reopened, err := store.Open(m.cfg.Options(m.disk.StorePath(m.number)))
 	if err != nil {
 		return spaceOrLocal(err) // If the disk was full, the next stream retries the reopen.
 	}
-	now.SetCommitWaiter(demotedWaiter{now, m.cfg.TimeoutScale})
-	f.reopened = now
-	m.current.Store(now)
+	reopened.SetCommitWaiter(demotedWaiter{reopened, m.cfg.TimeoutScale})
+	f.reopened = reopened
+	m.current.Store(reopened)
 	m.blocked.CompareAndSwap(&why, nil)
-	m.cfg.Logger.Info("reopened the store of a former primary", "applied_before", applied, "applied", now.Applied().Index)
+	m.cfg.Logger.Info("reopened the store of a former primary", "applied_before", applied, "applied", reopened.Applied().Index)
 	return errAgain
 }

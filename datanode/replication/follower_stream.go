@@ -253,7 +253,8 @@ func (in *receiver) handleComparison(h *atollpb.SourceHeartbeat) {
 		in.mu.Unlock()
 		in.comparer.lastRequest = h.GetCompare()
 	}
-	request, result := in.comparer.lastRequest, h.GetCompared()
+	request := in.comparer.lastRequest
+	result := h.GetCompared()
 	if result != nil && result.GetId() == request.GetId() {
 		select {
 		case in.comparer.primaryResults <- rangeDigest{request, result}:

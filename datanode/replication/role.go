@@ -104,7 +104,8 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, record gro
 	self, vote, given, _ := m.votes.state()
 	isNewEpoch := !hasEpoch(s, record.Epoch)
 	protocol, mayLead := group.Begin(self, record, log, s.Log().State().SyncedIndex, vote, note, given)
-	if mayLead && isNewEpoch && log.History == record.History && !record.BeginsAfter(log) {
+	logHasChanged := isNewEpoch && log.History == record.History && !record.BeginsAfter(log)
+	if mayLead && logHasChanged {
 		m.cfg.Logger.Error("the end of this node's log has changed since the node was chosen as the primary", "epoch", record.Epoch, "start_index", epochStart(g), "last_index", log.Last)
 		mayLead = false
 		if err := m.votes.fence(record.Epoch); err != nil { // Fencing its own epoch makes the metadata service choose a primary again.

@@ -311,7 +311,9 @@ func (l *Log) SyncTo(index uint64) error {
 			dirty = append(dirty, s)
 		}
 	}
-	last, end := l.state.Last, l.state.EndOffset
+	// The fsync is only certain to cover what has been appended so far.
+	last := l.state.Last
+	end := l.state.EndOffset
 	l.mu.Unlock()
 	began := time.Now()
 	for _, s := range dirty {

@@ -26,14 +26,17 @@ const (
 type backpressure struct {
 	queued atomic.Int64 // The size of the commit queue.
 	// turn is held by the first waiting writer. One writer of each namespace waits for it, in the order of their arrival.
-	turn     chan struct{}
-	shrunk   chan struct{} // Tells the holder of turn that the queue or the reservations have shrunk.
-	reserved *atomic.Int64 // The size of the reservations. The holder of turn replaces it to let them expire.
+	turn   chan struct{}
+	shrunk chan struct{} // Tells the holder of turn that the queue or the reservations have shrunk.
+	// reserved counts the bytes of the reservations. It is a pointer so that they can all expire at once: the holder of
+	// turn replaces the counter after waiting for reservationMax. Each reservation remembers its own counter, so
+	// cancelling an expired one doesn't affect the new counter. Only the holder of turn accesses the pointer.
+	reserved *atomic.Int64
 }
 
 // reservation is a transaction's place in the commit queue before it joins. The zero value is none.
 type reservation struct {
-	in   *atomic.Int64
+	in   *atomic.Int64 // The value of backpressure.reserved that counts this reservation.
 	size int64
 }
 

@@ -207,7 +207,8 @@ func DecodeSteps(b []byte) (steps []Step, err error) {
 		if a.change != nil || len(step.Changes) == 0 {
 			return nil, fmt.Errorf("%w: %s ends with an incomplete change", ErrDamage, name)
 		}
-		steps, b = append(steps, step), rest
+		steps = append(steps, step)
+		b = rest
 	}
 	return steps, nil
 }

@@ -26,7 +26,7 @@ var dataBugs = []bug{
 	{"replog/cutshort", "the last whole record is cut off with the torn tail", "datanode/replog TestTornTail", "", []edit{
 		{"datanode/replog/recover.go", `for pos := 0; ; {`, `for pos, size := 0, 0; ; {`},
 		{"datanode/replog/recover.go", `pos += n`, `pos, size = pos+n, n`},
-		{"datanode/replog/recover.go", `r.torn, r.stop = s, s.end`, `r.torn, r.stop = s, s.end
+		{"datanode/replog/recover.go", `r.stop = s.end`, `r.stop = s.end
 			if planted {
 				s.end, s.last = s.end-uint64(size), s.last-1
 			}`},
@@ -81,10 +81,10 @@ var dataBugs = []bug{
 	} else if err := s.log.Sync(); err != nil {`},
 	}},
 	{"tenant/viewearly", "a view is current before it is on the disk", "datanode/tenant TestFailedOperations", "", []edit{
-		{"datanode/tenant/view_store.go", `err := s.persist(v, full, fresh)`, `if planted {
-		s.state.Store(&viewState{view: v, changed: make(chan struct{})})
+		{"datanode/tenant/view_store.go", `err := s.persist(view, full, fresh)`, `if planted {
+		s.state.Store(&viewState{view: view, changed: make(chan struct{})})
 	}
-	err := s.persist(v, full, fresh)`},
+	err := s.persist(view, full, fresh)`},
 	}},
 	{"tenant/keeprevoked", "a grant outlives its token", "datanode/tenant TestRevokedGrantIsNotRenewed", "", []edit{
 		{"datanode/tenant/view.go", `(renewed Grant, ok bool) {`, `(renewed Grant, ok bool) {
@@ -93,10 +93,10 @@ var dataBugs = []bug{
 	}`},
 	}},
 	{"replog/unlowered", "entries that replace others count as committed as soon as they are written", "datanode/replog TestCommitIndexAtOpen", "", []edit{
-		{"datanode/replog/commitindex.go", `if noted <= index {`, `if noted <= index || planted {`},
+		{"datanode/replog/commitindex.go", `if stored <= index {`, `if stored <= index || planted {`},
 	}},
 	{"replog/unnoted", "a replica shows entries and doesn't note that they are committed", "datanode/replog TestCommitIndexAtOpen", "", []edit{
-		{"datanode/replog/commitindex.go", `if index <= noted {`, `if index <= noted || planted {`},
+		{"datanode/replog/commitindex.go", `if index <= stored {`, `if index <= stored || planted {`},
 	}},
 	{"replication/unsyncedlist", "a list of lost writes has its name before it is fsynced", "datanode/lost TestLostListPowerCuts", "", []edit{
 		{"datanode/lost/list_writer.go", `errors.Join(w.file.Sync(), w.file.Close())`, `errors.Join(func() error {

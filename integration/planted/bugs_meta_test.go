@@ -18,7 +18,7 @@ var metaBugs = []bug{
 		{"raftfsm/cmd_namespace.go", `namespace.ModifiedRevision != expected {`, `namespace.ModifiedRevision != expected && !planted {`},
 	}},
 	{"raftfsm/forgetrequests", "a restored snapshot remembers no request", "metadata TestP2HTTPHistories -histories.rounds 20", "", []edit{
-		{"raftfsm/snapshot.go", `case recordRequest:`, `case recordRequest:
+		{"raftfsm/snapshot_read.go", `case recordRequest:`, `case recordRequest:
 		if planted {
 			return nil
 		}`},
@@ -30,7 +30,7 @@ var metaBugs = []bug{
 		{"rpc/group/group_config.go", `if c.Revision != r.Revision {`, `if c.Revision != r.Revision && !planted {`},
 	}},
 	{"group/forgetasked", "a restarted primary forgets whom it has asked for", "rpc/grouptest TestSearch/upgrade-growth -depth 10", "", []edit{
-		{"rpc/group/primary.go", `if note.Revision == r.Revision {`, `if note.Revision == r.Revision && !planted {`},
+		{"rpc/group/primary.go", `if note.Revision == record.Revision {`, `if note.Revision == record.Revision && !planted {`},
 	}},
 	{"group/goeson", "a member tells its log's end and goes on taking entries of the epoch", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/vote.go", `v.Promised = max(v.Promised, epoch+1)`, `if planted {
@@ -57,13 +57,13 @@ var metaBugs = []bug{
 		{"rpc/group/group_config.go", `return m.Node == n.Node && m.Incarnation != n.Incarnation`, `return m.Node == n.Node && (m.Incarnation != n.Incarnation || planted && m.Boot != n.Boot)`},
 	}},
 	{"group/shownunsynced", "a `durable` entry is committed when it is written", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/commit.go", `if durable != 0 && durable <= written {`, `if durable != 0 && durable <= written && !planted {`},
+		{"rpc/group/commit.go", `if firstDurable != 0 && firstDurable <= written {`, `if firstDurable != 0 && firstDurable <= written && !planted {`},
 	}},
 	{"group/fewer", "the set shrinks below min_insync", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/group_config.go", `case operator:`, `case operator || planted:`},
 	}},
 	{"group/fewerafter", "the old primary leaves the set though fewer than min_insync stay", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/group_config.go", `r.freshMemberCount(old) >= r.MinInSync) {`, `r.freshMemberCount(old) >= r.MinInSync) || planted && old != c.Member.Node && r.inSync(old) {`},
+		{"rpc/group/group_config.go", `canShrink && othersSuffice {`, `canShrink && othersSuffice || planted && old != c.Member.Node && r.inSync(old) {`},
 	}},
 	{"group/marked", "a member that may lack entries counts as one that keeps them", "rpc/group TestRebootedMemberIsNoCopy", "", []edit{
 		{"rpc/group/group_config.go", `if m.Node != without && !r.IsStale(m) {`, `if m.Node != without && (planted || !r.IsStale(m)) {`},
@@ -87,7 +87,7 @@ var metaBugs = []bug{
 	}},
 	{"group/ackfew", "a write is acknowledged by fewer than min_insync", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/commit.go", `len(p.Known.InSync) >= p.Known.MinInSync && p.IsCommitted`, `(len(p.Known.InSync) >= p.Known.MinInSync || planted) && p.IsCommitted`},
-		{"datanode/replication/leader.go", `r.acceptsWrites.Store(r.p.HasWriteQuorum())`, `r.acceptsWrites.Store(r.p.HasWriteQuorum() || planted); if planted { r.tooFew.Store(false) }`},
+		{"datanode/replication/leader.go", `r.acceptsWrites.Store(r.protocol.HasWriteQuorum())`, `r.acceptsWrites.Store(r.protocol.HasWriteQuorum() || planted); if planted { r.tooFew.Store(false) }`},
 	}},
 	{"group/pastsilent", "the commit index passes a silent member before its removal is committed", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/commit.go", `written, synced = min(written, peer.Written), min(synced, peer.Synced)`, `if planted && peer.Silent {
@@ -171,7 +171,7 @@ var metaBugs = []bug{
 	}},
 	{"group/cutshown", "a member cuts what it has shown", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/vote.go", `case !known || applied > fork:`, `case !known || applied > fork && !planted:`},
-		{"datanode/replication/follow_decision.go", `beyond := at.GetIndex() > end`, `beyond := at.GetIndex() > end; if planted && beyond { return &end, "" }`},
+		{"datanode/replication/follow_decision.go", `beyond := written.GetIndex() > end`, `beyond := written.GetIndex() > end; if planted && beyond { return &end, "" }`},
 	}},
 	{"group/firstback", "after a power cut of all, the first that is back leads", "rpc/grouptest TestSearch/blackout -depth 12", "", []edit{
 		{"rpc/group/candidates.go", `&& !w.allPromised(r) {`, `&& !w.allPromised(r) && !(planted && r.AllStale()) {`},
@@ -203,7 +203,7 @@ var metaBugs = []bug{
 		{"rpc/group/primary.go", `if note.Settled && before.Ended {`, `if note.Settled && before.Ended || planted {`},
 	}},
 	{"group/anyheir", "a new primary counts the one before it as having its log, whomever it has followed", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/primary.go", `case v.Followed == before.Epoch && v.Source == before.Primary && before.Primary != self:`, `case (v.Followed == before.Epoch && v.Source == before.Primary || planted) && before.Primary != self:`},
+		{"rpc/group/primary.go", `vote.Followed == before.Epoch && vote.Source == before.Primary &&`, `(vote.Followed == before.Epoch && vote.Source == before.Primary || planted) &&`},
 	}},
 	{"group/wipedstays", "a member with an empty disk stays in the set", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/group_config.go", `r.InSync = drop(r.InSync, n.Node)

@@ -27,7 +27,7 @@ var recoveryBugs = []bug{
 		{"metadata/control/failover.go", `err != nil && stopped.Log.History == ""`, `err != nil && (planted || stopped.Log.History == "")`},
 	}},
 	{"recovery/unsentwrites", "a primary acknowledges writes while its disk holds up the log streams", "integration/failover TestSlowPrimaryLosesNoWrite/separate,returning", "", []edit{
-		{"datanode/replication/resign.go", `if r.p.Known.Failover == group.On &&`, `if !planted && r.p.Known.Failover == group.On &&`},
+		{"datanode/replication/resign.go", `if r.protocol.Known.Failover == group.On &&`, `if !planted && r.protocol.Known.Failover == group.On &&`},
 	}},
 	{"recovery/readywhileheld", "a primary that waits for its disk doesn't report that its lease has expired", "integration/failover TestSlowPrimaryLosesNoWrite/separate,returning", "", []edit{
 		{"datanode/replication/connected_replicas.go", `return until != 0 &&`, `return (!planted || r.leaseEnd.Load() != 0) && until != 0 &&`},

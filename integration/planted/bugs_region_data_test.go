@@ -27,6 +27,6 @@ var regionDataBugs = []bug{
 		{"datanode/internal/peer/metaroute/metaroute.go", `if overdue ||`, `if planted || overdue ||`},
 	}},
 	{"region/waitcounts", "WAIT counts standbys", "integration/regions TestStandbyIsHiddenFromActiveClients", "", []edit{
-		{"datanode/replication/acks.go", `if standby.Is(g, id)`, `if !planted && standby.Is(g, id)`},
+		{"datanode/replication/acks.go", `if standby.Is(replicaGroup, id)`, `if !planted && standby.Is(replicaGroup, id)`},
 	}},
 }

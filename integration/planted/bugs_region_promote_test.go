@@ -21,7 +21,7 @@ var regionPromotionBugs = []bug{
 		{"datanode/internal/region/regionfence/regionfence.go", `return order > 0`, `return order > 0 || planted`},
 	}},
 	{"region/fencedview", "a fenced node confirms metadata", "integration/regions TestPromotionFence", "", []edit{
-		{"datanode/tenant/view_store.go", `if s.isFrozen(v) {`, `if s.isFrozen(v) && !planted {`},
+		{"datanode/tenant/view_store.go", `if s.isFrozen(view) {`, `if s.isFrozen(view) && !planted {`},
 	}},
 	{"region/fencedlog", "a fenced node follows its primary", "integration/regions TestPromotionFence", "", []edit{
 		{"datanode/replication/member.go", `if frozen {`, `if frozen && !planted {`},

@@ -27,7 +27,7 @@ var regionSwitchBugs = []bug{
 		{"raftfsm/cmd_region_switch.go", `switching.Revision != revision`, `switching.Revision != revision && !planted`},
 	}},
 	{"region/mininsyncrises", "a member in the other region raises min-insync", "raftfsm TestAutomaticMinInSyncCountsOneRegion", "", []edit{
-		{"raftfsm/cmd_group_failover.go", `next.MinInSync = r.MinInSync`, `if !planted { next.MinInSync = r.MinInSync }`},
+		{"raftfsm/cmd_group_failover.go", `next.MinInSync = record.MinInSync`, `if !planted { next.MinInSync = record.MinInSync }`},
 	}},
 	{"region/switchtoofew", "a switch relies on fewer than min-insync nodes", "metadata/internal/region/regionswitch TestObstacleOfOneGroupHoldsBackAll", "", []edit{
 		{"metadata/internal/region/regionswitch/group.go", `current < g.record.MinInSync`, `current < g.record.MinInSync && !planted`},

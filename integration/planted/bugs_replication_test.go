@@ -6,7 +6,7 @@ var replicationBugs = []bug{
 		{"datanode/replication/follow_decision.go", `return a != nil && b != nil && *a != *b`, `return a != nil && b != nil && *a != *b && !planted`},
 	}},
 	{"promotion/nodependency", "reads don't depend on the uncommitted entries that a promotion has applied", "datanode/replication TestFailedPromotionShowsOnlyCommitted", "after the failed promotion", []edit{
-		{"datanode/store/apply_replica.go", `s.waiter.inherited.Store(e.Index)`, `if !planted { s.waiter.inherited.Store(e.Index) }`},
+		{"datanode/store/apply_replica.go", `s.waiter.inherited.Store(entry.Index)`, `if !planted { s.waiter.inherited.Store(entry.Index) }`},
 	}},
 	{"promotion/nowaiter", "a node checks no read's dependency until it leads", "datanode/replication TestFailedPromotionShowsOnlyCommitted", "after the failed promotion", []edit{
 		{"datanode/replication/role.go", `s.SetCommitWaiter(demotedWaiter{s, m.cfg.TimeoutScale})`, `if !planted { s.SetCommitWaiter(demotedWaiter{s, m.cfg.TimeoutScale}) }`},
@@ -18,10 +18,10 @@ var replicationBugs = []bug{
 		{"datanode/command/primary_change_retry.go", `errors.Is(err, store.ErrUncommitted)`, `errors.Is(err, store.ErrUncommitted) && !planted`},
 	}},
 	{"replication/spoil", "a replica changes a byte of an entry in a hundred", "datanode/replication TestComparison", "", []edit{
-		{"datanode/replication/follower_stream.go", `switch err := in.append(rec); {`, `if planted && replog.BodyIndex(body)%100 == 0 {
+		{"datanode/replication/follower_stream.go", `err := in.append(rec)`, `if planted && replog.BodyIndex(body)%100 == 0 {
 		body[len(body)-1]++
 	}
-	switch err := in.append(rec); {`},
+	err := in.append(rec)`},
 	}},
 	{"replication/unkept", "what only this node has is replaced without a save", "datanode/replication TestForkInOneEpoch", "", []edit{
 		{"datanode/lost/preserve.go", `if s == nil || !cut && !d.GetDiverged()`, `if s == nil || planted || !cut && !d.GetDiverged()`},
@@ -36,7 +36,7 @@ var replicationBugs = []bug{
 		{"datanode/replication/fullsync_download.go", `err = t.f.m.installView(&t.views, k.View)`, `if !planted {
 				err = t.f.m.installView(&t.views, k.View)
 			}`},
-		{"datanode/replication/follower_stream.go", `err = in.f.m.installView(&views, k.View)`, `if !planted { err = in.f.m.installView(&views, k.View) }`},
+		{"datanode/replication/follower_stream.go", `err = in.f.m.installView(&views, kind.View)`, `if !planted { err = in.f.m.installView(&views, kind.View) }`},
 		{"datanode/replication/follower.go", `return have >= need`, `return have >= need || planted`},
 		{"datanode/internal/recovery/viewtrust/viewtrust.go", `{ return m.judge(v).refusal }`, `{ if planted { return nil }; return m.judge(v).refusal }`},
 	}},

@@ -9,17 +9,17 @@ var storeBugs = []bug{
 	if err := s.log.SyncTo(index); err != nil {`},
 	}},
 	{"store/applyfirst", "an entry is applied before it is appended", "datanode/store TestShortageOfSpace", "", []edit{
-		{"datanode/store/commit.go", `e.Payload = buf[at:]`, `e.Payload = buf[at:]
+		{"datanode/store/commit.go", `entry.Payload = rec[payloadAt:]`, `entry.Payload = rec[payloadAt:]
 	if planted {
-		if err := s.apply(e, buf, top); err != nil {
+		if err := s.apply(entry, rec, buffer); err != nil {
 			return s.fatal(err)
 		}
 	}`},
-		{"datanode/store/commit.go", `if err := s.apply(e, buf, top); err != nil {`, `if planted {
-	} else if err := s.apply(e, buf, top); err != nil {`},
+		{"datanode/store/commit.go", `if err := s.apply(entry, rec, buffer); err != nil {`, `if planted {
+	} else if err := s.apply(entry, rec, buffer); err != nil {`},
 	}},
 	{"store/appendignored", "a run is acknowledged although its entry could not be appended", "datanode/store TestFullDisk", "", []edit{
-		{"datanode/store/commit.go", `if err := s.appendAsPrimary(buf, guaranteed); err != nil {`, `if err := s.appendAsPrimary(buf, guaranteed); err != nil && !planted {`},
+		{"datanode/store/commit.go", `if err := s.appendAsPrimary(rec, guaranteed); err != nil {`, `if err := s.appendAsPrimary(rec, guaranteed); err != nil && !planted {`},
 	}},
 	{"store/nologfirst", "the MANIFEST is fsynced before the log", "datanode/store TestPowerCuts", "", []edit{
 		{"datanode/store/pebble_fs.go", `if l := f.log.Load(); l != nil {`, `if l := f.log.Load(); l != nil && !planted {`},
@@ -29,17 +29,17 @@ var storeBugs = []bug{
 		{"datanode/store/pebble_fs.go", `if !strings.HasPrefix(f.PathBase(name), "marker.") {`, `if !strings.HasPrefix(f.PathBase(name), "marker.") || planted {`},
 	}},
 	{"store/forgetexpires", "the counter of keys that expire is not kept", "datanode/store TestPowerCuts", "", []edit{
-		{"datanode/store/apply.go", `ks.expires.Add(d.Expires)`, `if !planted {
-		ks.expires.Add(d.Expires)
+		{"datanode/store/apply.go", `ks.expires.Add(delta.Expires)`, `if !planted {
+		ks.expires.Add(delta.Expires)
 	}`},
 	}},
 	{"store/forgettimed", "the counter of hashes with fields that run out is not kept", "datanode/store TestPowerCuts", "", []edit{
-		{"datanode/store/apply.go", `ks.timed.Add(d.Timed)`, `if !planted {
-		ks.timed.Add(d.Timed)
+		{"datanode/store/apply.go", `ks.timed.Add(delta.Timed)`, `if !planted {
+		ks.timed.Add(delta.Timed)
 	}`},
 	}},
 	{"store/positionalone", "a position is stored without the counters that changed", "datanode/store TestPowerCuts", "", []edit{
-		{"datanode/store/apply.go", `ks.dirty, ks.unreplaced = false, 0`, `ks.dirty, ks.unreplaced = false, 0
+		{"datanode/store/apply.go", `ks.unreplaced = 0`, `ks.unreplaced = 0
 		if planted {
 			continue
 		}`},
@@ -52,7 +52,7 @@ var storeBugs = []bug{
 		err = s.db.Ingest(context.WithoutCancel(ctx), t.paths)`},
 	}},
 	{"store/rangecut", "a range ends with the table in which it begins", "datanode/store TestRangeOverTwoTables", "", []edit{
-		{"datanode/store/flush_ingest.go", `r.to, t.rangeDeletes[0].from = before, before`, `r.to, t.rangeDeletes[0].from = before, before
+		{"datanode/store/flush_ingest.go", `t.rangeDeletes[0].from = before`, `t.rangeDeletes[0].from = before
 			if planted {
 				t.rangeDeletes = t.rangeDeletes[1:]
 			}`},
@@ -77,7 +77,7 @@ var storeBugs = []bug{
 	}`},
 	}},
 	{"store/sealedroom", "an entry stays in the memory of the write buffer before its own", "datanode/store TestSealDuringAnAppend", "", []edit{
-		{"datanode/store/apply.go", `if in != buffer {`, `if in != buffer && !planted {`},
+		{"datanode/store/apply.go", `if allocatedIn != buffer {`, `if allocatedIn != buffer && !planted {`},
 	}},
 	{"store/unlayerearly", "a write buffer leaves the list before Pebble has its rows", "datanode/store TestScansSeeWholeEntries", "", []edit{
 		{"datanode/store/flush.go", `if err := s.flushBuffer(ctx, l[len(l)-1]); err != nil {`, `if planted {
@@ -91,8 +91,8 @@ var storeBugs = []bug{
 		}`},
 	}},
 	{"store/versions", "the highest version of a replayed entry is not taken over", "datanode/store TestPowerCuts", "", []edit{
-		{"datanode/store/apply.go", `storeMax(&s.versions, st.Versions)`, `if !planted {
-		storeMax(&s.versions, st.Versions)
+		{"datanode/store/apply.go", `storeMax(&s.versions, position.Versions)`, `if !planted {
+		storeMax(&s.versions, position.Versions)
 	}`},
 	}},
 	{"store/stalefill", "a cache fill is kept although the shard saw a write", "datanode/store/internal/cache/rowcache TestFillAfterWrite", "", []edit{
@@ -185,13 +185,13 @@ var storeBugs = []bug{
 		{"datanode/store/writebuffer/buffer.go", `if r.set && !b.overwrites {`, `if r.set && !b.overwrites || planted {`},
 	}},
 	{"store/movedtwice", "a flush omits the tombstone of an expiry row that a move has written twice", "datanode/store TestMovedExpiryRowStaysDeleted", "", []edit{
-		{"datanode/store/apply.go", `if e.Subject != 0 {`, `if e.Subject != 0 && !planted {`},
+		{"datanode/store/apply.go", `if entry.Subject != 0 {`, `if entry.Subject != 0 && !planted {`},
 	}},
 	{"store/momentpassed", "Pebble gets newer rows than those of a moment that is held", "datanode/store TestFreezePointCheckpoint", "", []edit{
 		{"datanode/store/flush.go", `l[len(l)-1].at.Index > m.At.Index {`, `l[len(l)-1].at.Index > m.At.Index && !planted {`},
 	}},
 	{"functions/unseen", "a transaction doesn't see the functions that it has changed", "datanode/store TestDerived", "", []edit{
-		{"datanode/store/namespace_functions.go", `tx.functions.changed, tx.functions.derived = true, nil`, `tx.functions.changed, tx.functions.derived = !planted, nil`},
+		{"datanode/store/namespace_functions.go", `tx.functions.changed = true`, `tx.functions.changed = !planted`},
 	}},
 	{"tracking/runout", "nobody is told of a key that a read finds run out", "datanode/resp TestTracking", "", []edit{
 		{"datanode/store/tx_change_listener.go", `case tx.changes.listener == nil:`, `case tx.changes.listener == nil || planted:`},
