@@ -43,6 +43,7 @@ func TestDiscardData(t *testing.T) {
 		{"another cluster", status.Error(codes.FailedPrecondition, `node "n1" belongs to another cluster (c), not to this one (d)`), true, true},
 		{"without the flag", status.Error(codes.FailedPrecondition, history), false, false},
 		{"another disk", status.Error(codes.FailedPrecondition, "promote another node with --accept-loss first"), true, false},
+		{"the flag in the node's id", status.Error(codes.FailedPrecondition, `node "n--discard-data" holds data that is newer`), true, false},
 		{"away", status.Error(codes.Unavailable, history), true, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -145,21 +145,25 @@ func (r *Registration) KeepRegistered(ctx context.Context) error {
 	return nil
 }
 
-// discardFlag appears in the error message if the cluster refuses a join because of the node's data.
-const discardFlag = "--discard-data"
+// The metadata nodes of all releases refuse a join with only a code and a text. So these two phrases are part of the protocol, and
+// must never change. They say that the node's data is the cause. Both have spaces, so that a node id in the text can't match them.
+const (
+	discardAdvice = "start it with --discard-data" // From raftfsm.RegisterNode.
+	otherCluster  = "belongs to another cluster"   // From consensus.ErrForeign.
+)
 
 // Discardable reports whether err, from a refused join, means that the cluster would accept the node without its data.
 // The data must not be discarded after any other error.
 func Discardable(err error) bool {
 	return status.Code(err) == codes.FailedPrecondition &&
-		(strings.Contains(err.Error(), discardFlag) || strings.Contains(err.Error(), "belongs to another cluster"))
+		(strings.Contains(err.Error(), discardAdvice) || strings.Contains(err.Error(), otherCluster))
 }
 
 // refusal converts the error of a refused join into a message for the operator.
 func refusal(err error) error {
 	text := status.Convert(err).Message()
-	if Discardable(err) && !strings.Contains(text, discardFlag) {
-		text += ": start it with " + discardFlag + " to throw its data away"
+	if Discardable(err) && !strings.Contains(text, discardAdvice) {
+		text += ": " + discardAdvice + " to throw its data away"
 	}
 	return fmt.Errorf("join the cluster: %s", text)
 }
