@@ -97,8 +97,8 @@ func TestSecretFromStdin(t *testing.T) {
 	}
 }
 
-// The command keeps polling a promotion while the metadata service is unavailable.
-func TestPromotionIsFollowed(t *testing.T) {
+// The command keeps polling a switchover while the metadata service is unavailable.
+func TestSwitchoverIsFollowed(t *testing.T) {
 	const group = `{"id":1,"primary":"n1","replicas":["n2"],"in_sync":["n1"],"promotion":{"target":"n2"}}`
 	answers := []http.HandlerFunc{
 		answer(200, `{"revision":9,"group":`+group+`}`),

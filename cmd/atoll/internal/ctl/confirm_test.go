@@ -57,7 +57,7 @@ func TestLossIsConfirmed(t *testing.T) {
 }
 
 // Without a node argument, the metadata service chooses the target. There is no confirmation prompt.
-func TestPromotionTarget(t *testing.T) {
+func TestChoiceOfNewPrimary(t *testing.T) {
 	const list = `{"nodes":[{"id":"a","group":1,"role":"primary","live":true},{"id":"b","group":1,"role":"replica","live":true}]}`
 	for _, tt := range []struct{ line, sent, stderr string }{
 		{"group promote", "{}", ""},
@@ -86,7 +86,7 @@ func TestPromotionTarget(t *testing.T) {
 	}
 }
 
-// Replacing a primary's data needs a confirmation, since the promotion may lose writes. The old data is never deleted.
+// Replacing a primary's data needs a confirmation, since the forced failover may lose writes. The old data is never deleted.
 func TestReplacingAPrimaryIsAsked(t *testing.T) {
 	const list = `{"nodes":[{"id":"a","group":1,"role":"primary"},{"id":"b","group":1,"role":"replica","live":true,"report":{"state":"serving","written":{"index":7},"applied_index":5}}]}`
 	for _, tt := range []struct {

@@ -36,7 +36,7 @@ func groupTable(list ...adminapi.Group) *cli.Table {
 		t.Header, t.TerminalColumns = append(t.Header, "DRAINING", "LABELS"), 2
 	}
 	for _, g := range list {
-		row := []any{g.ID, g.Primary, replicasCell(g), g.Epoch, promoting(g)}
+		row := []any{g.ID, g.Primary, replicasCell(g), g.Epoch, switchoverTarget(g)}
 		if placed {
 			row = append(row, g.Draining, labelsText(g.Labels))
 		}
@@ -55,8 +55,8 @@ func replicasCell(g adminapi.Group) cli.Cell {
 	return cell
 }
 
-// promoting returns the node that is being promoted in a group, or "".
-func promoting(g adminapi.Group) string {
+// switchoverTarget returns the target of a group's pending switchover, or "".
+func switchoverTarget(g adminapi.Group) string {
 	if g.Promotion == nil {
 		return ""
 	}
@@ -165,7 +165,7 @@ func leaderTable(g adminapi.GroupStatus) *cli.Table {
 	if len(g.WaitsFor) > 0 {
 		failover += ": waits for " + strings.Join(g.WaitsFor, ", ")
 	}
-	t.Add(g.ID, g.Primary, timeOr(g.PrimarySince, ""), g.Epoch, g.MinInSync, failover, promoting(g.Group))
+	t.Add(g.ID, g.Primary, timeOr(g.PrimarySince, ""), g.Epoch, g.MinInSync, failover, switchoverTarget(g.Group))
 	return t
 }
 

@@ -16,21 +16,21 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// promotionPoll is the interval at which a command polls for the end of a promotion.
-const promotionPoll = 50 * time.Millisecond
+// switchoverPoll is the interval at which a command polls for the end of a switchover.
+const switchoverPoll = 50 * time.Millisecond
 
 func groupPromote(p *cli.Program) *cobra.Command {
 	var in adminapi.Promote
 	var dryRun bool
 	c := adminCommand(p, "promote [[GROUP] NODE]", "Make a replica the primary", cobra.MaximumNArgs(2), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
-			group, target, err := a.promotionTarget(ctx, args)
+			group, target, err := a.resolveNewPrimary(ctx, args)
 			if err != nil {
 				return err
 			}
 			in.Target = target
 			if dryRun {
-				return a.printPromotionPlan(ctx, group, in)
+				return a.printPrimaryChangePlan(ctx, group, in)
 			}
 			begun, err := a.client.Promote(ctx, group, in, cli.WithNewKey())
 			if err != nil {
@@ -40,7 +40,7 @@ func groupPromote(p *cli.Program) *cobra.Command {
 				fmt.Fprintf(a.Stderr, "atoll: the number of lost writes is unknown: %s lacks %d entries that other nodes have reported, and they may have written more. "+
 					"atoll lost list shows the lost writes once those nodes have rejoined\n", begun.Group.Primary, begun.LostEntries)
 			}
-			g, err := a.awaitPromotion(ctx, begun)
+			g, err := a.awaitSwitchover(ctx, begun)
 			if err != nil {
 				return err
 			}
@@ -61,7 +61,7 @@ the writes at risk. --insist promotes the node anyway.`
 	return c
 }
 
-func (a *adminCall) printPromotionPlan(ctx context.Context, group uint32, in adminapi.Promote) error {
+func (a *adminCall) printPrimaryChangePlan(ctx context.Context, group uint32, in adminapi.Promote) error {
 	plan, err := a.client.Promote(ctx, group, in, adminapi.DryRun())
 	if err != nil {
 		return err
@@ -72,7 +72,7 @@ func (a *adminCall) printPromotionPlan(ctx context.Context, group uint32, in adm
 	return a.print(plan, cli.Row([]string{"GROUP", "FROM", "TO"}, group, plan.Group.Primary, plan.Target))
 }
 
-// warnLostEntries warns if the former primary has log entries that the newly promoted primary lacks. It ignores errors,
+// warnLostEntries warns if the former primary has log entries that the new primary lacks. It ignores errors,
 // since "atoll group status" shows the same information.
 func (a *adminCall) warnLostEntries(ctx context.Context, g adminapi.Group) {
 	s, err := a.client.Group(ctx, g.ID)
@@ -81,9 +81,9 @@ func (a *adminCall) warnLostEntries(ctx context.Context, g adminapi.Group) {
 	}
 }
 
-// promotionTarget resolves the arguments of "atoll group promote". An empty target lets the metadata service choose the
+// resolveNewPrimary resolves the arguments of "atoll group promote". An empty target lets the metadata service choose the
 // new primary.
-func (a *adminCall) promotionTarget(ctx context.Context, args []string) (group uint32, target string, err error) {
+func (a *adminCall) resolveNewPrimary(ctx context.Context, args []string) (group uint32, target string, err error) {
 	if len(args) == 2 {
 		group, err = groupID(args)
 		return group, args[1], err
@@ -129,15 +129,15 @@ func mostUpToDateReplica(nodes []adminapi.Node, group uint32) (adminapi.Node, er
 	}), nil
 }
 
-// awaitPromotion polls until a promotion has ended. Transient errors are ignored, since the promotion continues while
+// awaitSwitchover polls until a switchover has ended. Transient errors are ignored, since the switchover continues while
 // the metadata service is unavailable or busy.
-func (a *adminCall) awaitPromotion(ctx context.Context, begun adminapi.PromoteReply) (adminapi.Group, error) {
+func (a *adminCall) awaitSwitchover(ctx context.Context, begun adminapi.PromoteReply) (adminapi.Group, error) {
 	g := begun.Group
 	target := g.Primary
 	var err error
 	for g.Promotion != nil {
 		target = g.Promotion.Target
-		if !retry.Sleep(ctx, promotionPoll) {
+		if !retry.Sleep(ctx, switchoverPoll) {
 			if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 				return g, fmt.Errorf("the promotion of %s may still be in progress: see atoll group status; last error: %w", target, err)
 			}
@@ -160,7 +160,7 @@ func (a *adminCall) awaitPromotion(ctx context.Context, begun adminapi.PromoteRe
 	return g, nil
 }
 
-// givenUpError describes a promotion that has ended without its target as the primary.
+// givenUpError describes a switchover that has ended without its target as the primary.
 func (a *adminCall) givenUpError(ctx context.Context, g adminapi.Group, target string) error {
 	status, err := a.client.Group(ctx, g.ID)
 	if err != nil {

@@ -37,7 +37,7 @@ func nodeDrain(p *cli.Program) *cobra.Command {
 			for end := time.Now().Add(drainRetryWindow); ; {
 				d := drain{adminCall: a, id: args[0]}
 				err := d.run(ctx, undo, dryRun)
-				if !d.mayRetry(err) || time.Now().After(end) || !retry.Sleep(ctx, promotionPoll) {
+				if !d.mayRetry(err) || time.Now().After(end) || !retry.Sleep(ctx, switchoverPoll) {
 					return err
 				}
 			}
@@ -138,7 +138,7 @@ func (d *drain) drainDataNode(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("node %q can't be drained: %w", d.id, err)
 		}
-		if d.group, err = d.awaitPromotion(ctx, begun); err != nil {
+		if d.group, err = d.awaitSwitchover(ctx, begun); err != nil {
 			return err
 		}
 	}

@@ -84,7 +84,7 @@ func (a *adminCall) printReplacedData(r replaceResult, advice string) error {
 }
 
 // ensureOtherPrimary returns the primary that the node can sync from. If the node is itself the primary, the most up-to-date
-// replica is promoted first.
+// replica is forced to be primary first.
 func (a *adminCall) ensureOtherPrimary(ctx context.Context, d *datadir.Dir, acceptLoss bool) (string, error) {
 	asking, cancel := context.WithTimeout(ctx, a.Duration("timeout"))
 	defer cancel()
@@ -126,15 +126,15 @@ func (a *adminCall) ensureOtherPrimary(ctx context.Context, d *datadir.Dir, acce
 		err = fmt.Errorf("nothing was changed: node %q is the primary, and the writes that %s lacks would be lost: pass --accept-loss to proceed", node.ID, next.ID)
 	}
 	if err == nil {
-		err = d.TestRename() // Don't lose writes in a promotion if the data can't be moved afterwards.
+		err = d.TestRename() // Don't lose writes in a forced failover if the data can't be moved afterwards.
 	}
 	if err != nil {
 		return "", err
 	}
-	return next.ID, a.forcePromotion(ctx, next)
+	return next.ID, a.forceFailover(ctx, next)
 }
 
-func (a *adminCall) forcePromotion(ctx context.Context, to adminapi.Node) error {
+func (a *adminCall) forceFailover(ctx context.Context, to adminapi.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, a.Duration("timeout"))
 	defer cancel()
 	begun, err := a.client.Promote(ctx, to.Group, adminapi.Promote{Target: to.ID, AcceptLoss: true}, cli.WithNewKey())
@@ -146,6 +146,6 @@ func (a *adminCall) forcePromotion(ctx context.Context, to adminapi.Node) error 
 	if err != nil {
 		return err
 	}
-	_, err = a.awaitPromotion(ctx, begun)
+	_, err = a.awaitSwitchover(ctx, begun)
 	return err
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// If the data directory is a mount point and can't be moved, the command must fail before it promotes a replica, and
+// If the data directory is a mount point and can't be moved, the command must fail before it forces a failover, and
 // leave no files behind.
 func TestDataThatCannotBeMoved(t *testing.T) {
 	if !mayMount(t) {
@@ -197,7 +197,7 @@ func TestReplaceDataBesideAFile(t *testing.T) {
 	}
 }
 
-// The API's refusal of the promotion mentions --insist, so the error must name the command that has this flag.
+// The API's refusal of the forced failover mentions --insist, so the error must name the command that has this flag.
 func TestReplaceDataBesideABetterReplica(t *testing.T) {
 	dir := t.TempDir()
 	rows := filepath.Join(dir, "data", "rows")
