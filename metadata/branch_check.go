@@ -53,14 +53,14 @@ type committedSource struct{ *consensus.Node }
 // State implements watch.Source.
 func (s committedSource) State() *raftfsm.State { return s.Committed() }
 
-// historyServer implements atollpb.MetadataHistoryServer.
-type historyServer struct {
+// lineageServer implements atollpb.MetadataHistoryServer.
+type lineageServer struct {
 	witness.Server
 	promotions *promotion.Coordinator
 }
 
 // Recover carries out a recovery that another metadata node has forwarded.
-func (s historyServer) Recover(ctx context.Context, r *atollpb.RecoverRequest) (*atollpb.RecoverResponse, error) {
+func (s lineageServer) Recover(ctx context.Context, r *atollpb.RecoverRequest) (*atollpb.RecoverResponse, error) {
 	if r.WithoutLeader {
 		return s.promotions.RecoverForwarded(ctx, r)
 	}

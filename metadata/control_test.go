@@ -40,15 +40,15 @@ func pair(t *testing.T, config func(*Config)) (p *process, n1, n2 *dataNode) {
 	return p, n1, n2
 }
 
-func promote(p *process, target string, acceptLoss bool) (raftfsm.Result, error) {
+func changePrimary(p *process, target string, acceptLoss bool) (raftfsm.Result, error) {
 	return p.node.control.Promote(p.t.Context(), target, acceptLoss, consensus.ProposeOptions{})
 }
 
-func TestPlannedPromotion(t *testing.T) {
+func TestLegacySwitchover(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
 		p, n1, n2 := pair(t, nil)
-		begun, err := promote(p, "n2", false)
+		begun, err := changePrimary(p, "n2", false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -64,11 +64,11 @@ func TestPlannedPromotion(t *testing.T) {
 		n2.report.AppliedIndex, n2.report.SyncedIndex = 12, 11
 		n2.reports(p)
 		if g := p.group(); g.Primary != "n1" {
-			t.Fatalf("promoted before the target had everything: %v", g)
+			t.Fatalf("switched over before the target had everything: %v", g)
 		}
 		n2.report.SyncedIndex = 12
 		n2.reports(p)
-		p.until("the promotion", func() bool { return p.group().Primary == "n2" })
+		p.until("the switchover", func() bool { return p.group().Primary == "n2" })
 		g := p.group()
 		if last := g.Epochs[len(g.Epochs)-1]; last.StartIndex != 13 || last.Epoch != g.Epoch || g.Promotion != nil {
 			t.Fatalf("group %v", g)
@@ -77,7 +77,7 @@ func TestPlannedPromotion(t *testing.T) {
 }
 
 // After a restore from an old backup, a node's data may be newer than the metadata. That node continues as the primary
-// only if no other node may have newer data. A node that was the primary later can be promoted.
+// only if no other node may have newer data. A node that was the primary later can be forced to be primary.
 func TestDataIsNewerThanTheState(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
@@ -103,8 +103,8 @@ func TestDataIsNewerThanTheState(t *testing.T) {
 		n2.reports(p)
 		refused(ask(g.Epoch+1), "atoll group promote 1 n2 --accept-loss")
 		refused(ask(g.Epoch), "atoll group promote 1 n2 --accept-loss") // n1 was down while n2 was the primary, so its data matches the metadata
-		if _, err := promote(p, "n2", false); err == nil {
-			t.Error("it is promoted without a word about loss")
+		if _, err := changePrimary(p, "n2", false); err == nil {
+			t.Error("it becomes primary without a word about loss")
 		}
 		n2.at(p, 10)
 		n2.reports(p)
@@ -113,21 +113,21 @@ func TestDataIsNewerThanTheState(t *testing.T) {
 		}
 		n2.report.Written = &atollpb.Position{HistoryId: "later", Epoch: p.group().Epoch + 2, Index: 20}
 		n2.reports(p)
-		if _, err := promote(p, "n2", true); err != nil || p.group().Primary != "n2" {
-			t.Errorf("promote the node that was the primary since: %v", err)
+		if _, err := changePrimary(p, "n2", true); err != nil || p.group().Primary != "n2" {
+			t.Errorf("force a failover to the node that was the primary since: %v", err)
 		}
 	})
 }
 
-func TestPromotionIsAborted(t *testing.T) {
+func TestLegacySwitchoverIsAborted(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
-		p, _, _ := pair(t, func(c *Config) { c.promotion = time.Millisecond })
-		begun, err := promote(p, "n2", false)
+		p, _, _ := pair(t, func(c *Config) { c.switchoverMax = time.Millisecond })
+		begun, err := changePrimary(p, "n2", false)
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.until("the end of the promotion", func() bool {
+		p.until("the end of the switchover", func() bool {
 			s := p.node.consensus.State()
 			return s.Revision() > begun.Revision && s.Group(1).Promotion == nil
 		})
@@ -137,13 +137,13 @@ func TestPromotionIsAborted(t *testing.T) {
 	})
 }
 
-func TestPromotionIsRefused(t *testing.T) {
+func TestPrimaryChangeIsRefused(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
 		p, n1, n2 := pair(t, nil)
 		refused := func(what, message string, acceptLoss bool) {
 			t.Helper()
-			_, err := promote(p, "n2", acceptLoss)
+			_, err := changePrimary(p, "n2", acceptLoss)
 			var refusal *raftfsm.Error
 			if !errors.As(err, &refusal) || refusal.Code != raftfsm.CodePrecondition || !strings.Contains(refusal.Message, message) {
 				t.Errorf("%s: %v", what, err)
@@ -170,14 +170,14 @@ func TestPromotionIsRefused(t *testing.T) {
 		n2.reports(p)
 		refused("without the primary", "--accept-loss", false)
 		history := p.group().HistoryId
-		if _, err := promote(p, "n2", true); err != nil {
+		if _, err := changePrimary(p, "n2", true); err != nil {
 			t.Fatal(err)
 		}
 		if g := p.group(); g.Primary != "n2" || g.HistoryId == history || g.PastHistories[0] != history {
 			t.Fatalf("group %v", g)
 		}
 		n1.reports(p)
-		if _, err := promote(p, "nobody", false); !errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeNotFound}) {
+		if _, err := changePrimary(p, "nobody", false); !errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeNotFound}) {
 			t.Errorf("unknown target: %v", err)
 		}
 	})
@@ -217,7 +217,7 @@ func TestP7TombstoneStaysUntilAllReported(t *testing.T) {
 	})
 }
 
-// Many purges need only a few commands, so a pending promotion waits for at most one of them.
+// Many purges need only a few commands, so a pending switchover waits for at most one of them.
 func TestPurgesAreBatched(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {

@@ -88,8 +88,8 @@ type Config struct {
 	// HTTPCertificate, if set, returns the TLS certificate of the admin API, or nil if the API has no certificate.
 	HTTPCertificate func() *x509.Certificate
 
-	tune      func(*consensus.Config) // for tests
-	promotion time.Duration           // For tests: overrides how long a planned promotion may wait for its target.
+	tune          func(*consensus.Config) // for tests
+	switchoverMax time.Duration           // For tests: overrides how long a switchover may wait for its target.
 	// For tests: overrides how long rejected connections are counted before an audit record is written.
 	refusalWindow time.Duration
 }
@@ -149,7 +149,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	n := &Node{
 		config: c, consensus: raft, branches: branches, issuers: issuers.WithDefault(provider),
 		control: control.New(control.Config{
-			Node: raft, Log: c.Log, PromotionMax: c.promotion, TimeoutScale: c.TimeoutScale, DialOptions: config.DialOptions, Machine: c.Machine,
+			Node: raft, Log: c.Log, PromotionMax: c.switchoverMax, TimeoutScale: c.TimeoutScale, DialOptions: config.DialOptions, Machine: c.Machine,
 			Dir: c.Dir, DeleteGrace: c.DeleteGrace,
 			FailoverOnRefusal: c.FailoverOnRefusal, UpgradeHold: c.UpgradeHold,
 		}),
@@ -204,7 +204,7 @@ func tokenKey(raft *consensus.Node) []byte {
 // Register adds the node's gRPC services to a server that doesn't serve yet.
 func (n *Node) Register(s grpc.ServiceRegistrar) {
 	guarded := n.branches.gate.Guard(s)
-	atollpb.RegisterMetadataHistoryServer(guarded, historyServer{witness.Server{Service: n.branches.witnesses.Load()}, n.promotions})
+	atollpb.RegisterMetadataHistoryServer(guarded, lineageServer{witness.Server{Service: n.branches.witnesses.Load()}, n.promotions})
 	atollpb.RegisterSuccessionServer(guarded, succession.Server{Node: n.consensus})
 	atollpb.RegisterConsensusServer(guarded, &consensusService{node: n})
 	atollpb.RegisterMetadataServer(guarded, &metadataService{node: n})

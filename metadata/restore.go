@@ -54,7 +54,7 @@ type SaveConfig struct {
 	View           iter.Seq[*atollpb.ViewFrame] // The metadata stored in the data node's saved snapshot.
 	Floor          uint64                       // At least the highest revision in the saved snapshot.
 	Incarnation    string                       // Id of the data node's data directory.
-	DataHistoryID  string                       // Identifies the lineage of the saved replication log.
+	DataHistoryID  string                       // Identifies the history of the saved replication log.
 	At             time.Time                    // The point in time that the operator chose, which the other groups' data nodes restore too.
 	UpgradeHold    bool                         // The new cluster keeps the save's format version, if that is at least 4.
 	Log            *slog.Logger

@@ -26,7 +26,7 @@ func TestLostNodesComeBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, p := range old {
-			p.until("its history noted", func() bool {
+			p.until("its lineage noted", func() bool {
 				identity, err := os.ReadFile(filepath.Join(p.dir, "identity.json"))
 				return err == nil && bytes.Contains(identity, []byte("metadata_history_id"))
 			})
@@ -44,7 +44,7 @@ func TestLostNodesComeBack(t *testing.T) {
 		rebuilt.start()
 		t.Cleanup(rebuilt.stop)
 		rebuilt.ready()
-		history := rebuilt.node.consensus.State().Cluster().MetadataHistoryId
+		lineageID := rebuilt.node.consensus.State().Cluster().MetadataHistoryId
 
 		lost := old[1:]
 		for _, p := range lost {
@@ -61,8 +61,8 @@ func TestLostNodesComeBack(t *testing.T) {
 		}
 		rebuilt.ready()
 		s := rebuilt.node.Status()
-		if state := rebuilt.node.consensus.State(); len(s.Voters) != 1 || state.Cluster().MetadataHistoryId != history || state.Revision() < 100_000 {
-			t.Errorf("it has the voters %v, the history %s and revision %d", s.Voters, state.Cluster().MetadataHistoryId, state.Revision())
+		if state := rebuilt.node.consensus.State(); len(s.Voters) != 1 || state.Cluster().MetadataHistoryId != lineageID || state.Revision() < 100_000 {
+			t.Errorf("it has the voters %v, the lineage %s and revision %d", s.Voters, state.Cluster().MetadataHistoryId, state.Revision())
 		}
 	})
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // A node that may return to the last release stores nothing that this release doesn't know.
-func TestHistoryIsNotStoredBeforeFormat5(t *testing.T) {
+func TestPastUsageIsNotStoredBeforeFormat5(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
 		p := &process{t: t, id: "meta-1", dir: t.TempDir(), addr: hosttest.Addr(t), config: fast}
@@ -35,11 +35,11 @@ func TestHistoryIsNotStoredBeforeFormat5(t *testing.T) {
 		d.reports(p)
 		series, err := p.node.control.UsageSeries(t.Context(), &atollpb.UsageQuery{})
 		if !strings.Contains(strings.Join(series.GetWarnings(), ""), "format version 5") {
-			t.Errorf("the history is %v, %v", series, err)
+			t.Errorf("the past usage is %v, %v", series, err)
 		}
 		p.stop()
 		if _, err := os.Stat(filepath.Join(p.dir, consensus.UsageHistoryDir)); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("the history has a directory: %v", err)
+			t.Errorf("the past usage has a directory: %v", err)
 		}
 	})
 }

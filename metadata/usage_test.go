@@ -155,7 +155,7 @@ func TestNamespacesByPressure(t *testing.T) {
 	})
 }
 
-func TestHistoryCountsEachReportOnce(t *testing.T) {
+func TestPastUsageCountsEachReportOnce(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
 		r := newUsageRig(t)

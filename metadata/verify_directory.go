@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/atolldb/atoll/metadata/consensus"
-	usagehistory "github.com/atolldb/atoll/metadata/internal/usage/pastusage"
+	"github.com/atolldb/atoll/metadata/internal/usage/pastusage"
 )
 
 // Finding is a problem that Verify found in a metadata directory.
@@ -20,7 +20,7 @@ func Begun(dir string) bool { return consensus.Begun(dir) }
 // Verify checks the directory of a stopped metadata node without changing it, and calls report for each problem. An
 // error means that the check itself failed.
 func Verify(ctx context.Context, dir, nodeID string, report func(Finding)) (Verified, error) {
-	usagehistory.Verify(filepath.Join(dir, consensus.UsageHistoryDir), func(name string, err error) {
+	pastusage.Verify(filepath.Join(dir, consensus.UsageHistoryDir), func(name string, err error) {
 		report(Finding{File: filepath.Join(consensus.UsageHistoryDir, name), Offset: -1, What: err.Error()})
 	})
 	return consensus.Verify(ctx, dir, nodeID, report)

@@ -88,7 +88,7 @@ func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespa
 	} else if same := now.find(s.ns.shard.ID); same != nil { // AUTH in a transaction must not change the shard of its batch.
 		s.bindShard(same)
 	}
-	p.admission = placement.Admission{Group: now.group, Revision: v.Revision(), History: placement.History(v.Cluster()), Placement: s.ns.shard.Placement}
+	p.admission = placement.Admission{Group: now.group, Revision: v.Revision(), History: placement.LineageID(v.Cluster()), Placement: s.ns.shard.Placement}
 	p.foreign = !now.first.local || ns.Sharded() && s.kind.has(servesReplica) // A replica with an older view must route the command again.
 	if followed || s.handoff.balanced || ns.Sharded() {
 		home := v.Group(ns.OwnerGroupID())

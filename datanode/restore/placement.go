@@ -102,7 +102,7 @@ func describeShard(n *tenant.Namespace, s placement.Shard) string {
 
 // admission returns what the job's view says about a shard that this group owns.
 func (o *restoreJob) admission(s placement.Shard) placement.Admission {
-	return placement.Admission{Group: s.Owner(), Revision: o.view.Revision(), History: placement.History(o.view.Cluster()), Placement: s.Placement}
+	return placement.Admission{Group: s.Owner(), Revision: o.view.Revision(), History: placement.LineageID(o.view.Cluster()), Placement: s.Placement}
 }
 
 // needsPartsError means that the source had several shards, or the target has, but the request lists no sources. The

@@ -100,7 +100,7 @@ func (o *restoreJob) newStages(rows *store.Store) (staged stagedData, err error)
 	for _, s := range o.targetShards(o.target) {
 		stage := o.store.NewRestoreStage(uint64(s.ID), rows.Applied().Versions, o.view.Revision())
 		if staged.stages[s.ID] = stage; o.request.GetMissing() {
-			if err := stage.BeginCopy(placement.Copy{Move: s.Placement.GetPlacedBy(), History: placement.History(o.view.Cluster()), Origin: s.Origin()}); err != nil {
+			if err := stage.BeginCopy(placement.Copy{Move: s.Placement.GetPlacedBy(), History: placement.LineageID(o.view.Cluster()), Origin: s.Origin()}); err != nil {
 				return staged, err
 			}
 		}

@@ -54,7 +54,7 @@ var consensusBugs = []bug{
 	{"consensus/withdrawnproposes", "a withdrawn leader takes forwarded proposals", "metadata/consensus TestWithdrawnLeaderTakesNoProposal", "", []edit{
 		{"metadata/consensus/propose.go", `n.isWithdrawn()`, `n.isWithdrawn() && !planted`},
 	}},
-	{"consensus/anyearlier", "any node of an earlier release counts as the original", "metadata/consensus TestEarlierReleaseHoldsAnIDOnlyInItsOwnHistory", "", []edit{
+	{"consensus/anyearlier", "any node of an earlier release counts as the original", "metadata/consensus TestEarlierReleaseHoldsAnIDOnlyInItsOwnLineage", "", []edit{
 		{"metadata/consensus/process_query.go", `return s.identifyEarlierRelease(`, `if planted { return processAnswer{Process: earlierRelease}, nil }; return s.identifyEarlierRelease(`},
 	}},
 }

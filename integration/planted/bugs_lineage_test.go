@@ -18,7 +18,7 @@ var lineageBugs = []bug{
 		{"internal/cluster/lineage/gate/gate.go", `if leads &&`, `if !planted && leads &&`},
 	}},
 	{"lineage/superseded", "a superseded node's calls are served", "internal/cluster/lineage/gate TestCalls", "", []edit{
-		{"internal/cluster/lineage/gate/gate.go", `if adoptsHistory(method)`, `if planted || adoptsHistory(method)`},
+		{"internal/cluster/lineage/gate/gate.go", `if adoptsLineage(method)`, `if planted || adoptsLineage(method)`},
 	}},
 	{"lineage/forward", "a follower forwards a call with its own claim", "internal/cluster/lineage/gate TestCalls", "", []edit{
 		{"internal/cluster/lineage/gate/server.go", `if g.CatchUp != nil`, `if !planted && g.CatchUp != nil`},

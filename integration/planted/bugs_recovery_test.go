@@ -57,7 +57,7 @@ var recoveryBugs = []bug{
 		{"metadata/control/successor.go", `case primary.GetUnfit() != ""`, `case !planted && primary.GetUnfit() != ""`},
 	}},
 	{"recovery/slowdefault", "group promote chooses a node that crawls", "integration/failover TestSwitchoverPassesOverACrawlingReplica/slow_fsyncs,promote", "", []edit{
-		{"metadata/admin/promote.go", `if slices.Contains(except, id)`, `if !planted && slices.Contains(except, id)`},
+		{"metadata/admin/change_primary.go", `if slices.Contains(except, id)`, `if !planted && slices.Contains(except, id)`},
 	}},
 	{"recovery/slowregion", "a switch of regions chooses a node that crawls", "integration/regions TestSwitchPassesOverACrawlingNode", "", []edit{
 		{"metadata/internal/region/regionswitch/group.go", `g.memberState(n.Member).NotCurrent == ""`, `(planted || g.memberState(n.Member).NotCurrent == "")`},
@@ -99,7 +99,7 @@ var recoveryBugs = []bug{
 		{"datanode/internal/recovery/save/replay_end.go", `if !lost {`, `if planted || !lost {`},
 	}},
 	{"recovery/endlesspromotion", "a promotion that can't replace a dead primary never ends", "integration/failover TestPromotionOfARestartedReplicaEnds", "", []edit{
-		{"metadata/control/switchover.go", `if time.Since(since) < fc.promotionMax {`, `if planted || time.Since(since) < fc.promotionMax {`},
+		{"metadata/control/switchover.go", `if time.Since(since) < fc.switchoverMax {`, `if planted || time.Since(since) < fc.switchoverMax {`},
 	}},
 	{"recovery/forgottenmove", "a fetch doesn't check the moves of a namespace that has been purged", "integration/recovery TestRestoreBeforeALostSeal", "", []edit{
 		{"datanode/internal/backupjob/moved_writes.go", `if lastLogEnd(series).Epoch < epoch {`, `if planted || lastLogEnd(series).Epoch < epoch {`},

@@ -23,7 +23,7 @@ var regionMoveBugs = []bug{
 		{"datanode/internal/shard/move/worker.go", `c); split != 0 {`, `c); split != 0 && !planted {`},
 	}},
 	{"region/relist", "a copy stays whose drop the standby lacks", promotionSimulator, "", []edit{
-		{"internal/cluster/placement/promotion_settle.go", `if !Covers(listed, s.history, c) {`, `if !Covers(listed, s.history, c) && !planted {`},
+		{"internal/cluster/placement/promotion_settle.go", `if !Covers(listed, s.lineageID, c) {`, `if !Covers(listed, s.lineageID, c) && !planted {`},
 	}},
 	{"region/copyhistory", "a seal from before a promotion is never cleared", promotionSimulator, "", []edit{
 		{"internal/cluster/placement/promotion.go", `return regions.GetCopyHistoryId()`, `if !planted { return regions.GetCopyHistoryId() }`},

@@ -21,7 +21,7 @@ var retentionBugs = []bug{
 		{"datanode/store/apply_replica.go", `if s.opts.PrimaryTime != nil &&`, `if !planted && s.opts.PrimaryTime != nil &&`},
 	}},
 	{"retention/namespace", "a deleted namespace is purged by the wall clock", "integration/recovery TestUndeleteAfterAClockJump", "", []edit{
-		{"metadata/control/purge_and_promotion_loop.go", `if c.config.Dir != "" {`, `if c.config.Dir != "" && !planted {`},
+		{"metadata/control/purge_and_switchover_loop.go", `if c.config.Dir != "" {`, `if c.config.Dir != "" && !planted {`},
 	}},
 	{"retention/log", "log segments expire by the wall clock", "datanode/replog TestSegmentsSurviveAClockJump", "", []edit{
 		{"datanode/replog/retention.go", `.Add(-l.opts.RetainAge).UnixMilli()`, `.Add(-l.opts.RetainAge).UnixMilli()

@@ -48,7 +48,7 @@ type Consensus interface {
 	Status() consensus.Status
 }
 
-// Control gives the API access to the data nodes' reports, and performs promotions.
+// Control gives the API access to the data nodes' reports, and performs switchovers and forced failovers.
 type Control interface {
 	Reports(context.Context) ([]control.Report, error)
 	ReportsNow(context.Context) ([]control.Report, error)
@@ -84,7 +84,7 @@ type Config struct {
 	UsageSeries func(context.Context, *atollpb.UsageQuery) (*atollpb.UsageSeries, error)
 	// ShardLoads is that of control.Controller; nil: moves are planned by size alone.
 	ShardLoads func(ctx context.Context, namespaceIDs []uint64) ([]*atollpb.ShardLoad, error)
-	// PlanPromotion is that of control.Controller; nil: dry runs of promotions are refused.
+	// PlanPromotion is that of control.Controller; nil: dry runs of switchovers and forced failovers are refused.
 	PlanPromotion func(ctx context.Context, target string, acceptLoss bool, o consensus.ProposeOptions) (raftfsm.Command, error)
 	// CheckSwitch and DescribeSwitch are those of regionswitch.Observer; nil: the nodes' health isn't checked, and no progress is shown.
 	CheckSwitch    func(ctx context.Context, target string) (warnings []string, err error)
@@ -98,8 +98,8 @@ type Config struct {
 	LocalState    func() (*raftfsm.State, error)
 	// Rollbacks recovers a service whose voters have older disks, and elect no leader; nil: such requests wait for a leader.
 	Rollbacks *promotion.Coordinator
-	// History, ByPressure, ByLoad and Names are those of control.Controller. Nil: histories are empty, the orders by pressure
-	// and load are that of the names, and the API builds its own index.
+	// History returns a namespace's past usage. It, ByPressure, ByLoad and Names are those of control.Controller. Nil: the past usage is
+	// empty, the orders by pressure and load are that of the names, and the API builds its own index.
 	History    func(ctx context.Context, namespaceID uint64) ([]*atollpb.UsagePoint, error)
 	ByPressure func(ctx context.Context, search string, labels []raftfsm.SetLabel, limit int) ([]uint64, error)
 	ByLoad     func(ctx context.Context, sort, search string, labels []raftfsm.SetLabel, limit int) ([]uint64, error)

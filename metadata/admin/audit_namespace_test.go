@@ -11,9 +11,9 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// ownerAuditHistory records changes in and around the namespace acme, and returns its owner's token. Every text that the owner
+// recordChangesAroundAcme records changes in and around the namespace acme, and returns its owner's token. Every text that the owner
 // must not see contains "hidden".
-func (w *world) ownerAuditHistory() string {
+func (w *world) recordChangesAroundAcme() string {
 	by := func(actor, source string, c raftfsm.Command) uint64 {
 		w.t.Helper()
 		result, err := w.Propose(w.t.Context(), c, consensus.ProposeOptions{Actor: actor, Source: source})
@@ -53,7 +53,7 @@ func (w *world) ownerAuditHistory() string {
 func TestP6OwnerAudit(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		w := newWorld(t)
-		owner := w.ownerAuditHistory()
+		owner := w.recordChangesAroundAcme()
 		read := func(token, actor string) (list adminapi.AuditList, text string) {
 			list, err := w.clientFor(token).AuditPage(t.Context(), adminapi.AuditFilter{Namespace: "acme", AsOwner: true, Actor: actor})
 			w.succeeds(err)

@@ -18,7 +18,7 @@ import (
 
 func (a *api) registerCluster(h huma.API) {
 	register(h, http.MethodGet, "/v1/cluster", "get-cluster", "Show the metadata service", a.getCluster)
-	register(h, http.MethodGet, "/v1/cluster/history", "get-cluster-history", "Show the cluster's past usage", a.getClusterHistory)
+	register(h, http.MethodGet, "/v1/cluster/history", "get-cluster-history", "Show the cluster's past usage", a.getClusterPastUsage)
 	register(h, http.MethodPatch, "/v1/cluster", "update-cluster", "Change the cluster's settings", a.updateCluster)
 	register(h, http.MethodGet, "/v1/regions", "list-regions", "List the regions, and how far each standby is behind", a.listRegions)
 	register(h, http.MethodGet, "/v1/problems", "list-problems", "List what is wrong with the cluster, and what to do", a.listProblems)

@@ -18,7 +18,7 @@ func (a *api) registerNodes(h huma.API) {
 	const all, one = "/v1/nodes", "/v1/nodes/{id}"
 	register(h, http.MethodGet, all, "list-nodes", "List the data nodes with what they last reported", a.listNodes)
 	register(h, http.MethodGet, one, "get-node", "Show a data node", a.getNode)
-	register(h, http.MethodGet, one+"/history", "get-node-history", "Show a data node's past usage", a.getNodeHistory)
+	register(h, http.MethodGet, one+"/history", "get-node-history", "Show a data node's past usage", a.getNodePastUsage)
 	register(h, http.MethodPatch, one, "update-node", "Change a data node's settings", a.updateNode)
 	register(h, http.MethodDelete, one, "remove-node", "Remove a data node that is not a primary", a.removeNode)
 }

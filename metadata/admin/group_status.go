@@ -32,8 +32,8 @@ func (a *api) getGroup(ctx context.Context, in *GroupInput) (*tagged[adminapi.Gr
 	out := adminapi.GroupStatus{
 		Group: groupJSON(g), PrimarySince: primarySince(state, g), Stuck: known.Stuck, Members: membersJSON(state, g, known, reports), LastFailover: failoverJSON(known.Last),
 	}
-	// The leader's record of the last failover doesn't cover forced promotions, so show whichever is more recent.
-	if forced := forcedPromotion(state, g); forced != nil && (out.LastFailover == nil || !out.LastFailover.NoticedAt.After(forced.NoticedAt)) {
+	// The leader's record of the last failover doesn't cover forced ones, so show whichever is more recent.
+	if forced := forcedFailover(state, g); forced != nil && (out.LastFailover == nil || !out.LastFailover.NoticedAt.After(forced.NoticedAt)) {
 		out.LastFailover = forced
 	}
 	if out.WaitsFor, err = a.nodesDelayingFailover(ctx, state, g); err != nil {
@@ -62,10 +62,10 @@ func primarySince(state *raftfsm.State, g *atollpb.Group) *time.Time {
 	return nil
 }
 
-// forcedPromotion describes the forced promotion (accept_loss) that began the group's current epoch. It returns nil if
-// the epoch began in another way. Only the audit log records forced promotions, because they bypass the failover
+// forcedFailover describes the forced failover (accept_loss) that began the group's current epoch. It returns nil if
+// the epoch began in another way. Only the audit log records forced failovers, because they bypass the failover
 // controller.
-func forcedPromotion(state *raftfsm.State, g *atollpb.Group) *adminapi.GroupFailover {
+func forcedFailover(state *raftfsm.State, g *atollpb.Group) *adminapi.GroupFailover {
 	r := epochRecord(state, g)
 	if r == nil || r.Action != "force-promotion" {
 		return nil

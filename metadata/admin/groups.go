@@ -19,7 +19,7 @@ func (a *api) registerGroups(h huma.API) {
 	register(h, http.MethodGet, one, "get-group", "Show a group with the state of its members", a.getGroup)
 	register(h, http.MethodPatch, one, "update-group", "Change a group's settings", a.updateGroup)
 	register(h, http.MethodDelete, one, "remove-group", "Remove a group that has no nodes and no namespaces", a.removeGroup)
-	register(h, http.MethodPost, one+"/promote", "promote", "Make a replica the primary", a.promote)
+	register(h, http.MethodPost, one+"/promote", "promote", "Make a replica the primary", a.changePrimary)
 }
 
 type createGroupInput struct {

@@ -42,14 +42,14 @@ func newTrio(t *testing.T, written ...uint64) *world {
 	return w
 }
 
-// A promotion chooses the best node. A node that lacks entries of a live node is refused, with the reason.
-func TestPromotionKeepsWhatIsThere(t *testing.T) {
+// A change of the primary chooses the best node. A node that lacks entries of a live node is refused, with the reason.
+func TestPrimaryChangeKeepsWhatIsThere(t *testing.T) {
 	for _, tt := range []struct {
 		name       string
 		n1, n2, n3 uint64
 		silent     string // the node that has stopped reporting
 		in         adminapi.Promote
-		primary    string // the expected primary, unless the promotion is refused
+		primary    string // the expected primary, unless the change is refused
 		refused    string
 		lost       uint64
 	}{

@@ -79,7 +79,7 @@ func (a *api) recoverMetadata(ctx context.Context, in *recoverMetadataInput) (*r
 }
 
 func (a *api) runRecovery(ctx context.Context, c caller, r *atollpb.RecoverRequest) (*atollpb.RecoverResponse, error) {
-	if a.hasRollback() { // The new history begins with the audit record.
+	if a.hasRollback() { // The new lineage begins with the audit record.
 		return a.Rollbacks.Recover(ctx, r, func(recovered *raftfsm.State) error { return a.authorizePromotion(c, recovered) })
 	}
 	var err error

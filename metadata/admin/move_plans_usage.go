@@ -18,8 +18,8 @@ import (
 const (
 	// usagePage is the number of namespaces whose usage is fetched in one call, which keeps the leader's reply small.
 	usagePage = 5000
-	// loadHistoryMin is the least time over which a plan averages the load.
-	loadHistoryMin = 10 * time.Minute
+	// loadSpanMin is the least time over which a plan averages the load.
+	loadSpanMin = 10 * time.Minute
 	// sizeDelay is how long after a switch the new owner may still report its sizes of before.
 	sizeDelay = 2 * time.Second
 )
@@ -34,7 +34,7 @@ type clusterUsage struct {
 	records  []raftfsm.Shard // In the same order, as is the next.
 	reported []bool          // The shard's primary has reported its size.
 	index    map[placement.ShardID]int
-	hasLoad  bool // The history is long enough. Otherwise all loads are 0.
+	hasLoad  bool // The past usage covers enough time. Otherwise all loads are 0.
 }
 
 // readUsage returns the active shards with their present sizes and the last hour's load.
@@ -124,7 +124,7 @@ func (u *clusterUsage) addSizes(reports []control.Report) {
 }
 
 func (u *clusterUsage) setLoads(loads []*atollpb.ShardLoad) {
-	coveredMsMin := uint64(loadHistoryMin.Milliseconds())
+	coveredMsMin := uint64(loadSpanMin.Milliseconds())
 	u.hasLoad = slices.ContainsFunc(loads, func(load *atollpb.ShardLoad) bool { return load.CoveredMs >= coveredMsMin })
 	if !u.hasLoad {
 		return

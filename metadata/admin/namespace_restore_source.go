@@ -17,7 +17,7 @@ import (
 // restoreSource is the namespace that a restore reads.
 type restoreSource struct {
 	id     uint64
-	record *atollpb.Namespace // Nil if it was purged, and the history of names doesn't have its placements.
+	record *atollpb.Namespace // Nil if it was purged, and the past names don't have its placements.
 }
 
 // addTo names the source in a restore's command and request, as far as the cluster's format version allows.

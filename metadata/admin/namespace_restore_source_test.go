@@ -98,7 +98,7 @@ func TestRestoreOfRecreatedNamespace(t *testing.T) {
 			for advice, in := range map[string]adminapi.RestoreNamespace{
 				"--into":              {At: at},
 				"without --source-id": {At: at, Into: "x", SourceID: present}, // As the console asks.
-				"with --source-id":    {At: new(at.Add(-time.Hour))},          // Before the history of names.
+				"with --source-id":    {At: new(at.Add(-time.Hour))},          // Before the past names begin.
 				"before its deletion": {At: whileDeleted, Into: "x"},
 			} {
 				_, err := w.client.RestoreNamespace(t.Context(), "shop", in)

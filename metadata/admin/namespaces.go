@@ -18,7 +18,7 @@ func (a *api) registerNamespaces(h huma.API) {
 	register(h, http.MethodPost, all, "create-namespace", "Create a namespace, with a first token if asked", a.createNamespace)
 	register(h, http.MethodGet, all, "list-namespaces", "List or search the namespaces", a.listNamespaces)
 	register(h, http.MethodGet, one, "get-namespace", "Show a namespace", a.getNamespace)
-	register(h, http.MethodGet, one+"/history", "get-history", "Show a namespace's past usage", a.getUsageHistory)
+	register(h, http.MethodGet, one+"/history", "get-history", "Show a namespace's past usage", a.getNamespacePastUsage)
 	register(h, http.MethodPatch, one, "update-namespace", "Change a namespace's settings", a.updateNamespace)
 	register(h, http.MethodDelete, one, "delete-namespace", "Delete a namespace and its tokens; its data is deleted after the grace period", a.deleteNamespace)
 }

@@ -54,7 +54,7 @@ func (a *api) promoteRegion(ctx context.Context, in *promoteRegionInput) (*reply
 		return nil, a.toProblem(err)
 	}
 	switch {
-	case !out.Repeated: // The new history begins with the audit record.
+	case !out.Repeated: // The new lineage begins with the audit record.
 	case in.Body.DryRun:
 		_, err = a.checkTokenAgain(ctx)
 	default:

@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-func TestStandbyInAForcedPromotion(t *testing.T) {
+func TestStandbyInAForcedFailover(t *testing.T) {
 	logUpTo := func(index uint64) control.Report {
 		end := &atollpb.Position{HistoryId: "h", Epoch: 1, Index: index}
 		return control.Report{Live: true, NodeReport: &atollpb.NodeReport{State: atollpb.NodeState_NODE_STATE_SERVING, Written: end}}
@@ -31,7 +31,7 @@ func TestStandbyInAForcedPromotion(t *testing.T) {
 		if best := c.bestReplica(false, nil); best != "replica" {
 			t.Errorf("%s: the best replica is %q", tt.name, best)
 		}
-		if err := c.checkForcedPromotion("replica"); (err != nil) != tt.refused {
+		if err := c.checkForcedFailover("replica"); (err != nil) != tt.refused {
 			t.Errorf("%s: the error is %v", tt.name, err)
 		}
 	}

@@ -93,7 +93,7 @@ func (n *Node) reconcile(ctx context.Context) error {
 		return fmt.Errorf("metadata directory %s holds the data of cluster %s, but its identity file names cluster %s: %w", n.config.Dir, cluster.ClusterId, n.ClusterID(), ErrForeign)
 	}
 	if cluster != nil {
-		if err := n.updateIdentity(func(id *identity) { id.HistoryID = lineage.RaftLogID(cluster) }); err != nil {
+		if err := n.updateIdentity(func(id *identity) { id.LineageID = lineage.RaftLogID(cluster) }); err != nil {
 			return err
 		}
 	}

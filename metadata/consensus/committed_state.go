@@ -199,7 +199,7 @@ func (n *Node) Install(ctx context.Context, state *raftfsm.State) error {
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", ErrIndeterminate, ctx.Err())
 	}
-	// A voter of the other branch may have had a higher term, and so have caused an election. Only a leader of the new history
+	// A voter of the other branch may have had a higher term, and so have caused an election. Only a leader of the new lineage
 	// can answer this node's read.
 	if _, err := n.Read(ctx); err != nil {
 		return fmt.Errorf("%w: %w", ErrIndeterminate, err)

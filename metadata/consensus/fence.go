@@ -176,7 +176,7 @@ func (n *Node) CheckNotFenced() error {
 
 // LogID returns the id of this node's Raft log, or "" if it is unknown.
 func (n *Node) LogID() string {
-	return cmp.Or(lineage.RaftLogID(n.newestKnownState().Cluster()), n.historyID())
+	return cmp.Or(lineage.RaftLogID(n.newestKnownState().Cluster()), n.lineageID())
 }
 
 // Vote describes this node to the coordinator of a promotion.
@@ -235,10 +235,10 @@ func (n *Node) Accepted(logID string) (*raftfsm.State, error) {
 	return n.readBackup(promotionDir, logID+acceptedSuffix)
 }
 
-// Successor returns a claim of the promoted history that has stopped this node, or nil.
+// Successor returns a claim of the promoted lineage that has stopped this node, or nil.
 func (n *Node) Successor() *atollpb.HistoryClaim { return n.fence.successor.Load() }
 
-// Supersede stops this node if the claim's history has replaced its own through a promotion, and reports whether that is news. It doesn't
+// Supersede stops this node if the claim's lineage has replaced its own through a promotion, and reports whether that is news. It doesn't
 // wait for the disk: call StoreSuccessor next.
 func (n *Node) Supersede(claim *atollpb.HistoryClaim) (news bool) {
 	n.fence.successorMu.Lock()

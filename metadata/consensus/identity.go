@@ -30,9 +30,9 @@ type identity struct {
 	ClusterID   string `json:"cluster_id"` // empty until a joining node knows it
 	Joined      bool   `json:"joined"`     // the node joins a cluster and must never bootstrap one
 	Voters      int    `json:"voters"`     // last known number of voters; only used to choose timeouts
-	// HistoryID identifies the lineage of this Raft log. It changes when the metadata is restored from a backup, and is
+	// LineageID identifies the lineage of this Raft log. It changes when the metadata is restored from a backup, and is
 	// empty until the node has learned it.
-	HistoryID string `json:"metadata_history_id,omitempty"`
+	LineageID string `json:"metadata_history_id,omitempty"`
 	Checksum  string `json:"checksum"` // CRC-32C in hex of the record with an empty checksum
 }
 

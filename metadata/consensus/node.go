@@ -156,7 +156,7 @@ func (n *Node) start() error {
 	store.raftRunning.Store(true)
 	n.registerObserver()
 	if existing && n.LogID() == "" { // The node stopped right after it had joined, so only its short log has the id.
-		_, _ = n.Salvaged() // A log without the cluster's record fits every history.
+		_, _ = n.Salvaged() // A log without the cluster's record fits every lineage.
 	}
 	admitPeers()
 	if existing { // A new node has no certificate to ask with.
@@ -199,7 +199,7 @@ func (n *Node) openStores(rc *raft.Config) (indexRanges, error) {
 func (n *Node) openTransport(rc *raft.Config) (admitPeers func()) {
 	logIDKnown := make(chan struct{})
 	n.stream = newStream(n.config.Listener, n.config.ClusterAddr, n.ClusterID)
-	n.stream.history = func() string {
+	n.stream.lineageID = func() string {
 		<-logIDKnown
 		return n.LogID()
 	}
@@ -450,15 +450,15 @@ func (n *Node) Feed() *raftfsm.Feed { return n.fsm.Feed() }
 // Peers returns the connections to other metadata nodes.
 func (n *Node) Peers() *Peers { return n.peers }
 
-// historyID returns the id of the lineage that this node's Raft log belongs to, or "" if it is unknown. A restore from
+// lineageID returns the id of the lineage that this node's Raft log belongs to, or "" if it is unknown. A restore from
 // a backup starts a new lineage. It also works before the state has been loaded.
-func (n *Node) historyID() string {
+func (n *Node) lineageID() string {
 	if cluster := n.fsm.State().Cluster(); cluster != nil {
 		return lineage.RaftLogID(cluster)
 	}
 	n.identityMu.Lock()
 	defer n.identityMu.Unlock()
-	return n.identity.HistoryID
+	return n.identity.LineageID
 }
 
 // updateIdentity applies change to the identity, and writes the identity file if anything has changed.

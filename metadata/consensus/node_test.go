@@ -399,7 +399,7 @@ func TestStreamRefusesOtherClusters(t *testing.T) {
 		mux := rpc.Split(l)
 		defer mux.Close()
 		server := newStream(mux.RaftListener(), "advertised:1", func() string { return "ours" })
-		server.history = func() string { return "h2" }
+		server.lineageID = func() string { return "h2" }
 		defer server.Close()
 		echoed := make(chan error, 3)
 		go func() {
@@ -413,17 +413,17 @@ func TestStreamRefusesOtherClusters(t *testing.T) {
 			}
 		}()
 		for _, tt := range []struct {
-			id      string
-			history string
-			refused bool
+			id        string
+			lineageID string
+			refused   bool
 		}{{"ours", "h2", false}, {"ours", "", false}, {"ours", "h1", true}, {"other", "h2", true}, {"other", "", true}, {"", "", true}} {
 			client := newStream(mux.RaftListener(), "", func() string { return tt.id })
 			client.connect = hosttest.DialRaft
-			client.history = func() string { return tt.history }
+			client.lineageID = func() string { return tt.lineageID }
 			conn, err := client.Dial(raft.ServerAddress(l.Addr().String()), 5*time.Second)
 			if tt.refused {
 				if !errors.Is(err, ErrForeign) || !errors.Is(<-echoed, ErrForeign) {
-					t.Errorf("cluster %q, history %q: %v", tt.id, tt.history, err)
+					t.Errorf("cluster %q, lineage %q: %v", tt.id, tt.lineageID, err)
 				}
 				continue
 			}

@@ -25,7 +25,7 @@ const (
 // processAnswer describes the process that has accepted a connection.
 type processAnswer struct {
 	Cluster string            `json:"cluster_id"`
-	History string            `json:"metadata_history_id,omitempty"`
+	Lineage string            `json:"metadata_history_id,omitempty"`
 	Node    string            `json:"node_id"`
 	Process string            `json:"process_id"`
 	Voters  map[string]string `json:"voters,omitempty"` // Addresses by node id. Only a leader sends them.
@@ -55,7 +55,7 @@ func (s *stream) queryProcess(ctx context.Context, id, addr string) (answer proc
 	if answer.Cluster != s.clusterID() || answer.Node != id {
 		return answer, ErrForeign
 	}
-	if s.isOtherHistory(answer.History) {
+	if s.isOtherLineage(answer.Lineage) {
 		return answer, errRestored
 	}
 	return answer, nil
@@ -73,7 +73,7 @@ func (s *stream) identifyEarlierRelease(ctx context.Context, id, addr string) (p
 
 // answerProcessQuery returns io.EOF after it has answered, for which Raft closes the connection without logging an error.
 func (s *stream) answerProcessQuery(conn net.Conn) error {
-	answer, err := json.Marshal(processAnswer{Cluster: s.clusterID(), History: s.history(), Node: s.nodeID, Process: s.process, Voters: s.voters()})
+	answer, err := json.Marshal(processAnswer{Cluster: s.clusterID(), Lineage: s.lineageID(), Node: s.nodeID, Process: s.process, Voters: s.voters()})
 	if err != nil {
 		return err
 	}

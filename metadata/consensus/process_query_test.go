@@ -23,7 +23,7 @@ func acceptAsEarlierRelease(conn net.Conn, status byte) {
 	_, _ = io.Copy(io.Discard, conn)
 }
 
-func TestEarlierReleaseHoldsAnIDOnlyInItsOwnHistory(t *testing.T) {
+func TestEarlierReleaseHoldsAnIDOnlyInItsOwnLineage(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T) {
 		for status, holds := range map[byte]bool{handshakeAccept: true, handshakeRefuse: false, handshakeRestored: false} {

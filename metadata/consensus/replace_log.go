@@ -36,7 +36,7 @@ import (
 // A node's term never decreases, because the controllers and readyTerm identify a leadership by its term alone.
 const stagedDir = "staged"
 
-// FirstSnapshot returns Raft's description of the first state of a promoted history. It depends on nothing else, so that all nodes begin
+// FirstSnapshot returns Raft's description of the first state of a promoted lineage. It depends on nothing else, so that all nodes begin
 // the same log.
 func FirstSnapshot(state *raftfsm.State) *raft.SnapshotMeta {
 	// The revision is far above the old log's terms, so a returning node's term causes no election.

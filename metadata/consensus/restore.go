@@ -58,7 +58,7 @@ type InGrace struct {
 // Restore builds the directory of a single metadata node from a backup, for a cluster that has lost its metadata
 // service. The directory must be empty, and must be discarded after an error.
 //
-// The cluster keeps its id. Its Raft log gets a new history id, which locks out the former metadata nodes. Revisions
+// The cluster keeps its id. Its Raft log gets a new lineage id, which locks out the former metadata nodes. Revisions
 // continue above Floor, so that no id or revision is issued twice. A new admin token is written to AdminTokenFile.
 func Restore(c RestoreConfig) (Restored, error) {
 	if err := c.checkDirUnused(); err != nil {
@@ -103,7 +103,7 @@ type SaveConfig struct {
 	// Floor must be at least the highest revision in the saved snapshot. New ids and revisions start above Floor.
 	Floor uint64
 	// DataNodeID is the data node that holds the saved data; empty means NodeID. Incarnation is the id of that node's
-	// data directory, and DataHistoryID identifies the lineage of the saved replication log.
+	// data directory, and DataHistoryID identifies the history of the saved replication log.
 	DataNodeID, Incarnation, DataHistoryID string
 	// At is the point in time that the operator chose, which the other groups' data nodes restore too.
 	At time.Time
@@ -164,7 +164,7 @@ func (c *Config) writeRestoredDir(fsm *raftfsm.FSM, clusterID string, index uint
 	if err := c.storeSnapshot(fsm.State(), index); err != nil {
 		return Restored{}, fmt.Errorf("restore: %w", err)
 	}
-	id.HistoryID = fsm.State().Cluster().MetadataHistoryId
+	id.LineageID = fsm.State().Cluster().MetadataHistoryId
 	// The identity file is written last, so that no node starts on a half-built directory.
 	if err := id.save(c.Machine, c.Dir); err != nil {
 		return Restored{}, err

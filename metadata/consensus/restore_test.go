@@ -86,8 +86,8 @@ func TestRestore(t *testing.T) {
 		}
 		wantInGrace(t, r)
 		identity, err := openIdentity(&c.Config)
-		if err != nil || identity.HistoryID == "" || identity.HistoryID == "h1" {
-			t.Errorf("its history is %q, %v", identity.HistoryID, err)
+		if err != nil || identity.LineageID == "" || identity.LineageID == "h1" {
+			t.Errorf("its lineage is %q, %v", identity.LineageID, err)
 		}
 		found := 0
 		v, err := Verify(t.Context(), c.Dir, "m1", func(f Finding) { found++; t.Errorf("finding: %+v", f) })
@@ -146,7 +146,7 @@ func TestRestoreSave(t *testing.T) {
 		}
 		wantInGrace(t, r)
 		identity, err := openIdentity(&c.Config)
-		if err != nil || identity.ClusterID != r.ClusterID || identity.HistoryID == "" || identity.HistoryID == "h1" {
+		if err != nil || identity.ClusterID != r.ClusterID || identity.LineageID == "" || identity.LineageID == "h1" {
 			t.Errorf("its identity is %+v, %v", identity, err)
 		}
 		v, err := Verify(t.Context(), c.Dir, "m1", func(f Finding) { t.Errorf("finding: %+v", f) })

@@ -79,13 +79,13 @@ func (n *Node) changeSuffrage(ctx context.Context) (changed bool, err error) {
 	switch action {
 	case suffrage.None:
 		return false, nil
-	case suffrage.Promote:
+	case suffrage.AddVoter:
 		n.log.Info("making a metadata node a voter", "node_id", id)
 		err = n.awaitRaft(ctx, func() raft.Future { return n.raft.AddVoter(server, addr, 0, voterWait) })
 	case suffrage.TransferLeadership:
 		n.log.Info("transferring the leadership to another region", "node_id", id, "region", voting)
 		err = n.awaitRaft(ctx, func() raft.Future { return n.raft.LeadershipTransferToServer(server, addr) })
-	case suffrage.Demote:
+	case suffrage.DemoteVoter:
 		n.log.Info("making a metadata node a non-voter", "node_id", id)
 		err = n.awaitRaft(ctx, func() raft.Future { return n.raft.DemoteVoter(server, 0, voterWait) })
 	}

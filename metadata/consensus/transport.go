@@ -25,14 +25,14 @@ const handshakeWait = 5 * time.Second
 const connectWait = 2 * time.Second
 
 // stream implements raft.StreamLayer. Each connection starts with a handshake. The dialer sends its wire version, a
-// length byte, and its cluster id, followed by a slash and its metadata history id if it knows one. The acceptor
+// length byte, and its cluster id, followed by a slash and its lineage id if it knows one. The acceptor
 // answers with a status byte and its own wire version. This keeps out nodes of another cluster or wire version, and
 // nodes from before a restore, which would bring back their old log.
 type stream struct {
 	listener  net.Listener
 	addr      string // advertised
 	clusterID func() string
-	history   func() string // Returns the id of the Raft log's lineage, which a restore changes, or "" if unknown.
+	lineageID func() string // Returns the id of the Raft log's lineage, which a restore changes, or "" if unknown.
 	scale     rpc.TimeoutScale
 	connect   func(ctx context.Context, addr string) (net.Conn, error)
 
@@ -65,8 +65,8 @@ var errRestored = fmt.Errorf("%w: its metadata history differs, so one of the tw
 func newStream(l net.Listener, addr string, clusterID func() string) *stream {
 	return &stream{
 		listener: l, addr: addr, clusterID: clusterID, connect: rpc.DialRaft, process: newID(), conns: map[net.Conn]struct{}{},
-		history: func() string { return "" },
-		voters:  func() map[string]string { return nil },
+		lineageID: func() string { return "" },
+		voters:    func() map[string]string { return nil },
 	}
 }
 
@@ -93,10 +93,10 @@ func (s *stream) isDisconnected() bool {
 	return s.disconnected
 }
 
-// isOtherHistory reports whether a peer's metadata history id is known to differ from this node's.
-func (s *stream) isOtherHistory(history string) bool {
-	own := s.history()
-	return own != "" && history != "" && own != history
+// isOtherLineage reports whether a peer's lineage id is known to differ from this node's.
+func (s *stream) isOtherLineage(lineageID string) bool {
+	own := s.lineageID()
+	return own != "" && lineageID != "" && own != lineageID
 }
 
 // Accept implements net.Listener.
@@ -213,8 +213,8 @@ func sendHandshake(ctx context.Context, conn net.Conn, id string) (status byte, 
 // clientHandshake performs the handshake of a connection for Raft.
 func (s *stream) clientHandshake(ctx context.Context, conn net.Conn) error {
 	id := s.clusterID()
-	if history := s.history(); history != "" {
-		id += "/" + history
+	if lineageID := s.lineageID(); lineageID != "" {
+		id += "/" + lineageID
 	}
 	status, err := sendHandshake(ctx, conn, id)
 	if err != nil {
@@ -282,12 +282,12 @@ func (c *acceptedConn) handshake() error {
 	if c.stream.isDisconnected() {
 		return io.EOF // Raft would log any other error.
 	}
-	cluster, history, _ := strings.Cut(string(id), "/")
+	cluster, lineageID, _ := strings.Cut(string(id), "/")
 	if own := c.stream.clusterID(); own == "" || own != cluster {
 		_, err := c.Write([]byte{handshakeRefuse, rpc.WireVersion})
 		return errors.Join(ErrForeign, err)
 	}
-	if c.stream.isOtherHistory(history) {
+	if c.stream.isOtherLineage(lineageID) {
 		_, err := c.Write([]byte{handshakeRestored, rpc.WireVersion})
 		return errors.Join(fmt.Errorf("raft connection of %s: %w", c.RemoteAddr(), errRestored), err)
 	}

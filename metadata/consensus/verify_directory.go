@@ -32,7 +32,7 @@ type Verified struct {
 	Snapshots int    `json:"snapshots"`
 }
 
-// UsageHistoryDir is the subdirectory with the usage history. It is no part of Raft's state, and this package doesn't read it.
+// UsageHistoryDir is the subdirectory with the past usage. It is no part of Raft's state, and this package doesn't read it.
 const UsageHistoryDir = "usage-history"
 
 // Verify checks the directory of a stopped metadata node without changing it: the Raft log is opened read-only, and

@@ -26,9 +26,9 @@ type Copies struct {
 	HasChildren bool              // Some of them may have its latest writes.
 }
 
-// unmovedHistory marks the copy of the group in which a namespace was created, if it has keys although no move has
+// unmovedLineage marks the copy of the group in which a namespace was created, if it has keys although no move has
 // touched it. That group reports the zero Copy, which doesn't count as complete.
-const unmovedHistory = "unmoved"
+const unmovedLineage = "unmoved"
 
 // UnreportedGroups returns the groups that may have a copy of the namespace, and have not reported on it, in ascending order.
 func (c Copies) UnreportedGroups(p *atollpb.Placement) []uint32 {
@@ -48,15 +48,15 @@ func hasCheckedCopies(g *atollpb.Group, report Report) bool {
 func reportedCopy(p *atollpb.Placement, r *atollpb.CopyReport) placement.Copy {
 	c := placement.CopyOf(r)
 	if c == (placement.Copy{}) && r.Keys > 0 && p.GetRestored() != nil {
-		c.History = unmovedHistory
+		c.History = unmovedLineage
 	}
 	return c
 }
 
 // CopiesOfShard gathers the copies of a shard.
 func CopiesOfShard(state *raftfsm.State, reports []Report, s raftfsm.Shard) Copies {
-	p, history := s.Placement, placement.History(state.Cluster())
-	c := Copies{ByGroup: placement.LeftBehind(p, history), Orphans: orphansOf(state, reports, s)}
+	p, lineageID := s.Placement, placement.LineageID(state.Cluster())
+	c := Copies{ByGroup: placement.LeftBehind(p, lineageID), Orphans: orphansOf(state, reports, s)}
 	c.HasChildren = hasChildren(state, s, c.Orphans)
 	for g := range state.Groups() {
 		if state.Node(g.Primary) == nil && len(g.Replicas) == 0 {
@@ -75,12 +75,12 @@ func CopiesOfShard(state *raftfsm.State, reports []Report, s raftfsm.Shard) Copi
 			c.Unknown = append(c.Unknown, g.Id)
 		case stray != nil && owns:
 			c.Refused, c.ByGroup[g.Id] = true, reportedCopy(p, stray)
-			_, _, c.Adopting = placement.Adopt(placement.Admission{Group: g.Id, History: history, Placement: p}, c.ByGroup[g.Id])
-		case stray != nil && placement.Covers(placement.StaleIn(p, g.Id), history, placement.CopyOf(stray)): // The primary hasn't checked the listing yet.
+			_, _, c.Adopting = placement.Adopt(placement.Admission{Group: g.Id, History: lineageID, Placement: p}, c.ByGroup[g.Id])
+		case stray != nil && placement.Covers(placement.StaleIn(p, g.Id), lineageID, placement.CopyOf(stray)): // The primary hasn't checked the listing yet.
 		case stray != nil:
 			c.Stray, c.ByGroup[g.Id] = append(c.Stray, g.Id), reportedCopy(p, stray)
 		case owns:
-			c.ByGroup[g.Id] = placement.Copy{Move: p.GetPlacedBy(), History: history}
+			c.ByGroup[g.Id] = placement.Copy{Move: p.GetPlacedBy(), History: lineageID}
 		}
 	}
 	if _, known := c.ByGroup[placement.Owner(p)]; !known || c.Refused {
@@ -89,11 +89,11 @@ func CopiesOfShard(state *raftfsm.State, reports []Report, s raftfsm.Shard) Copi
 	for _, g := range c.Stray {
 		switch other := c.ByGroup[g]; {
 		// An assignment lists all copies that it knows. It may have gone without the writes in this one, sealed or not.
-		case p.GetAssignment() != nil && (other.History != history || p.Assignment.BeginEmpty):
+		case p.GetAssignment() != nil && (other.History != lineageID || p.Assignment.BeginEmpty):
 			other.SealedBy = 0
 			c.ByGroup[g] = other
 		// The metadata knows how its own moves ended. A copy of theirs that a failover has revived is stale, even if unsealed.
-		case other.History == history:
+		case other.History == lineageID:
 			delete(c.ByGroup, g)
 		}
 	}
@@ -157,7 +157,7 @@ func (c Copies) assignCommand(s raftfsm.Shard, to uint32, beginEmpty bool) *raft
 	owner := s.Owner()
 	_, hasCopy := c.ByGroup[owner]
 	// A primary adopts the zero Copy only with BeginEmpty, and keeps its rows.
-	command := &raftfsm.AssignNamespace{ID: uint64(s.ID), ExpectedRevision: s.Tenant.ModifiedRevision, BeginEmpty: beginEmpty || c.ByGroup[to].History == unmovedHistory}
+	command := &raftfsm.AssignNamespace{ID: uint64(s.ID), ExpectedRevision: s.Tenant.ModifiedRevision, BeginEmpty: beginEmpty || c.ByGroup[to].History == unmovedLineage}
 	command.Discard = slices.DeleteFunc(slices.Clone(c.Stray), func(g uint32) bool { return g == to })
 	if !hasCopy || c.Refused || to != owner {
 		command.Group = to

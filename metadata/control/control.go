@@ -3,8 +3,7 @@
 // assign backups to a data node. On a follower, the package forwards requests to the leader.
 //
 // Each replication group that has a failover configuration (a group.Record) gets a failoverController. Groups in a
-// cluster of format version 1 have no such configuration, and support only planned promotions (see
-// stepLegacyPromotion).
+// cluster of format version 1 have no such configuration, and support only switchovers (see stepLegacySwitchover).
 package control
 
 import (
@@ -41,7 +40,7 @@ import (
 const (
 	// LiveMax is how long a data node counts as live after its last report, before Config.TimeoutScale is applied.
 	LiveMax = 3 * time.Second
-	// PromotionMax is how long a planned promotion may wait for its target before it is aborted.
+	// PromotionMax is how long a switchover may wait for its target before it is aborted.
 	PromotionMax = 30 * time.Second
 
 	tick         = time.Second
@@ -68,7 +67,7 @@ type Config struct {
 	// Machine is the computer that the node runs on. The zero value is the real one.
 	Machine machine.Machine
 	// Dir, if it is set, is where the node stores its retention clock. That keeps a jump of the wall clock from ending the DeleteGrace
-	// of deleted namespaces early. The usage history is stored there too.
+	// of deleted namespaces early. The past usage is stored there too.
 	Dir         string
 	DeleteGrace time.Duration
 }
@@ -94,15 +93,15 @@ type Controller struct {
 	node   *consensus.Node
 	log    *slog.Logger
 
-	mu       sync.Mutex
-	term     uint64 // The Raft term in which the fields since, reports and formats were filled.
-	since    time.Time
-	reports  map[string]receivedReport
-	formats  map[string]formatReport // Keyed by metadata node id.
-	reported broadcast.Signal        // Announces each report.
-	history  *pastusage.Store
-	recorder *pastusage.Recorder // Only recordSteps uses or replaces it. Others read its id.
-	rescore  map[uint64]struct{} // Namespaces whose usage has changed since ranker scored them. Nil without a ranking.
+	mu        sync.Mutex
+	term      uint64 // The Raft term in which the fields since, reports and formats were filled.
+	since     time.Time
+	reports   map[string]receivedReport
+	formats   map[string]formatReport // Keyed by metadata node id.
+	reported  broadcast.Signal        // Announces each report.
+	pastUsage *pastusage.Store
+	recorder  *pastusage.Recorder // Only recordSteps uses or replaces it. Others read its id.
+	rescore   map[uint64]struct{} // Namespaces whose usage has changed since ranker scored them. Nil without a ranking.
 
 	shardRates shardRates // Guarded by mu, and reset in each term.
 
@@ -113,11 +112,10 @@ type Controller struct {
 	ranker ranker
 	names  *nameindex.Index
 
-	// When Run first saw each pending promotion of a group without automatic failover. Keyed by the promotion's
-	// revision.
-	promotions    map[uint64]time.Time
-	purgeRevision uint64 // The last revision at which Run found no deleted namespace that all nodes had purged.
-	slowClock     string // The node whose slow clock Run last warned about.
+	// When Run first saw each pending switchover of a group without automatic failover. Keyed by the switchover's revision.
+	legacySwitchovers map[uint64]time.Time
+	purgeRevision     uint64 // The last revision at which Run found no deleted namespace that all nodes had purged.
+	slowClock         string // The node whose slow clock Run last warned about.
 
 	failoverCounts   causeCounts
 	leadershipChecks *batcher                       // Shares one check of Raft leadership among concurrent lease requests.
@@ -144,8 +142,8 @@ func New(config Config) *Controller {
 	}
 	return &Controller{
 		config: config, node: config.Node, log: config.Log,
-		reports: map[string]receivedReport{},
-		history: pastusage.New(pastusage.BytesMax), names: nameindex.New(config.Node),
+		reports:   map[string]receivedReport{},
+		pastUsage: pastusage.New(pastusage.BytesMax), names: nameindex.New(config.Node),
 		recorder:         pastusage.NewRecorder(),
 		archive:          usageArchive{files: pastusage.NewFiles(config.Machine, filepath.Join(config.Dir, consensus.UsageHistoryDir), config.Log)},
 		leadershipChecks: newBatcher(), failoverCounts: causeCounts{counts: map[Cause]int{}},
@@ -288,8 +286,9 @@ func (c *Controller) measureViewLag(ctx context.Context, revision uint64) (lag L
 
 // Promote makes a replica the primary. The replica must be live and hold the group's data.
 //
-// Without acceptLoss it begins a planned promotion, which loses no writes, and returns the revision at which the
-// promotion began. With acceptLoss the replica becomes primary at once, and the writes that it lacks are lost.
+// Without acceptLoss it begins a switchover, which loses no writes, and returns the revision at which the
+// switchover began. With acceptLoss it performs a forced failover: the replica becomes primary at once, and the writes that
+// it lacks are lost.
 func (c *Controller) Promote(ctx context.Context, target string, acceptLoss bool, o consensus.ProposeOptions) (raftfsm.Result, error) {
 	command, err := c.PlanPromotion(ctx, target, acceptLoss, o)
 	if err != nil {
@@ -298,7 +297,7 @@ func (c *Controller) Promote(ctx context.Context, target string, acceptLoss bool
 	return c.node.Propose(ctx, command, o)
 }
 
-// PlanPromotion checks a promotion against the nodes' reports, and returns the command that Promote would propose.
+// PlanPromotion checks a switchover or a forced failover against the nodes' reports, and returns the command that Promote would propose.
 func (c *Controller) PlanPromotion(ctx context.Context, target string, acceptLoss bool, o consensus.ProposeOptions) (raftfsm.Command, error) {
 	state, err := c.node.Read(ctx)
 	if err != nil {
@@ -311,7 +310,7 @@ func (c *Controller) PlanPromotion(ctx context.Context, target string, acceptLos
 	group := state.GroupOfNode(target)
 	_, repeated := state.LookupRequest(o.RequestID, o.Digest) // the state machine answers a retry with the first result
 	if state.Node(target) != nil && group.GetPrimary() != target && !repeated {
-		if err := promotable(state.Cluster(), group, reports, target, acceptLoss, c.livenessTimeout()); err != nil {
+		if err := checkNewPrimary(state.Cluster(), group, reports, target, acceptLoss, c.livenessTimeout()); err != nil {
 			return nil, err
 		}
 	}
@@ -329,8 +328,8 @@ func (c *Controller) PlanPromotion(ctx context.Context, target string, acceptLos
 	return &raftfsm.BeginPromotion{Target: target}, nil
 }
 
-// promotable checks the preconditions of a promotion that depend on reports. The state machine checks the others.
-func promotable(cluster *atollpb.ClusterInfo, group *atollpb.Group, reports []Report, target string, acceptLoss bool, liveMax time.Duration) error {
+// checkNewPrimary checks the preconditions of a switchover or a forced failover that depend on reports. The state machine checks the others.
+func checkNewPrimary(cluster *atollpb.ClusterInfo, group *atollpb.Group, reports []Report, target string, acceptLoss bool, liveMax time.Duration) error {
 	refuse := func(format string, args ...any) error {
 		return &raftfsm.Error{Code: raftfsm.CodePrecondition, Field: "node", Message: fmt.Sprintf(format, args...)}
 	}

@@ -44,7 +44,7 @@ type failoverController struct {
 	changed           func() <-chan struct{} // The channel closes at the next change. Get it before reading the state.
 	propose           func(context.Context, raftfsm.Command) (raftfsm.Result, error)
 	findBrokenLinks   func() brokenLinks
-	promotionMax      time.Duration // How long a switchover waits for its target to become ready.
+	switchoverMax     time.Duration // How long a switchover waits for its target to become ready.
 	scale             rpc.TimeoutScale
 	failoverOnRefusal bool // See Config.FailoverOnRefusal.
 
@@ -86,7 +86,7 @@ type failoverController struct {
 	// forcible is the node with the best log so far, while a failover waits because all members that have promised have restarted.
 	//
 	// A restarted node may be running on an older copy of its disk, so another member must vouch for its log. If that member is lost,
-	// only an operator can end the wait, by a forced promotion. Like stuck, it is cleared in each new epoch.
+	// only an operator can end the wait, by a forced failover. Like stuck, it is cleared in each new epoch.
 	forcible string
 
 	// epochChangedAt is when this controller saw the current epoch begin. It is zero for the epoch that the controller found at its start,

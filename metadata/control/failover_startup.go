@@ -54,7 +54,7 @@ func (c *Controller) newFailoverController(term uint64, id uint32) *failoverCont
 		state:             c.node.State,
 		changed:           c.node.Feed().Changed,
 		findBrokenLinks:   c.findBrokenLinks,
-		promotionMax:      c.config.PromotionMax,
+		switchoverMax:     c.config.PromotionMax,
 		scale:             c.config.TimeoutScale,
 		failoverOnRefusal: c.config.FailoverOnRefusal,
 		propose: func(ctx context.Context, command raftfsm.Command) (raftfsm.Result, error) {

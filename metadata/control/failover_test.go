@@ -179,7 +179,7 @@ func TestFailoverIsOff(t *testing.T) {
 	})
 }
 
-// With failover off, a promotion replaces a primary whose process has ended, but not a primary that is only
+// With failover off, a switchover replaces a primary whose process has ended, but not a primary that is only
 // unreachable.
 func TestOperatorReplacesTheGone(t *testing.T) {
 	for _, gone := range []bool{true, false} {
@@ -196,7 +196,7 @@ func TestOperatorReplacesTheGone(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 			r.do(&raftfsm.BeginPromotion{Target: "c"})
-			r.until("the end of the promotion", func() bool { return r.fsm.State().Group(1).Promotion == nil })
+			r.until("the end of the switchover", func() bool { return r.fsm.State().Group(1).Promotion == nil })
 			s := &GroupState{}
 			fc.fillGroupState(s)
 			if !gone {
@@ -397,12 +397,12 @@ func TestTargetStopsHalfWay(t *testing.T) {
 		r.leases(fc, 5*time.Second)
 		epoch := r.record().Epoch
 		r.nodes["b"].is(func() { r.nodes["b"].short = true })
-		promotion := r.do(&raftfsm.BeginPromotion{Target: "b"})
+		switchover := r.do(&raftfsm.BeginPromotion{Target: "b"})
 		r.until("another epoch", func() bool { return r.record().Epoch != epoch })
 		if g := r.fsm.State().Group(1); g.Primary != "a" || g.Promotion != nil {
 			t.Errorf("the group is %v", g)
 		}
-		if fc.switchoverFailure(promotion) == "" {
+		if fc.switchoverFailure(switchover) == "" {
 			t.Error("nobody is told why")
 		}
 		r.settles(fc)
@@ -427,7 +427,7 @@ func TestTimeoutScale(t *testing.T) {
 	}
 }
 
-// The primary keeps serving until the target is ready to lead, or until the promotion times out.
+// The primary keeps serving until the target is ready to lead, or until the switchover times out.
 func TestTargetIsNotReady(t *testing.T) {
 	inRig(t, func(r *rig) {
 		fc, end := r.leads()

@@ -186,7 +186,7 @@ func (r *rig) leads() (fc *failoverController, end func()) {
 		out = os.Stderr
 	}
 	fc = &failoverController{
-		id: 1, cluster: "c", log: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug})), counts: &r.tally, promotionMax: PromotionMax,
+		id: 1, cluster: "c", log: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug})), counts: &r.tally, switchoverMax: PromotionMax,
 		dialer: dialer{options: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, dial: r.dial},
 		scale:  r.scale, state: r.fsm.State, changed: r.fsm.Feed().Changed, failoverOnRefusal: r.failoverOnRefusal,
 		findBrokenLinks: func() brokenLinks { return nil },

@@ -188,11 +188,11 @@ func (fc *failoverController) streamEnded(id string, answered, refused bool, pro
 	}
 }
 
-// trustsRefusal reports whether a refused connection counts as the end of the primary's process. By default it does only for an
-// operator's promotion in a group without automatic failover, whose primary has no lease that could expire.
+// trustsRefusal reports whether a refused connection counts as the end of the primary's process. By default it does only for a switchover that an
+// operator has requested in a group without automatic failover, whose primary has no lease that could expire.
 func (fc *failoverController) trustsRefusal(r group.Record) bool {
-	manualPromotion := r.Failover != group.On && fc.state().Group(fc.id).GetPromotion() != nil
-	return fc.failoverOnRefusal || manualPromotion
+	manualSwitchover := r.Failover != group.On && fc.state().Group(fc.id).GetPromotion() != nil
+	return fc.failoverOnRefusal || manualSwitchover
 }
 
 // heartbeatReceived stores a node's heartbeat, and wakes the controller if the node's status has changed.

@@ -21,7 +21,7 @@ type nodeUsage struct {
 	namespaces map[uint64]storedUse
 	since      time.Time // When the first of these reports arrived.
 	sweepAt    int       // Number of entries at which the next sweep runs.
-	activityAt int64     // The time_ms of the last report whose activity was added to the history.
+	activityAt int64     // The time_ms of the last report whose activity was added to the past usage.
 }
 
 // tokenUsage is a TokenUse without its ID, in a fifth of the memory.
@@ -80,7 +80,7 @@ func (c *Controller) accumulateUsage(state *raftfsm.State, r *atollpb.NodeReport
 	}
 	if counts {
 		u.activityAt = r.TimeMs
-		c.history.AddReport(now, r, c.silentNodeCount())
+		c.pastUsage.AddReport(now, r, c.silentNodeCount())
 	} else if last.uses != nil {
 		u.activityAt = last.uses.activityAt
 	}
@@ -104,7 +104,7 @@ func (c *Controller) accumulateUsage(state *raftfsm.State, r *atollpb.NodeReport
 		}
 		changed := old == nil || !sameUse(old, use)
 		if counts && (changed || use.Activity != nil) {
-			c.addToHistory(state, group, r, use, now)
+			c.addToPastUsage(state, group, r, use, now)
 		}
 		if changed && c.rescore != nil {
 			c.rescore[use.NamespaceId] = struct{}{}

@@ -33,7 +33,7 @@ func ShardOfStray(state *raftfsm.State, group uint32, r *atollpb.CopyReport) (ra
 // orphansOf returns the stray copies of unknown and inactive shards that an assignment of s decides about. Those that
 // reach beyond s are left out while another shard may need them.
 func orphansOf(state *raftfsm.State, reports []Report, s raftfsm.Shard) (orphans []placement.Found) {
-	history, settled := placement.History(state.Cluster()), true
+	lineageID, settled := placement.LineageID(state.Cluster()), true
 	for g := range state.Groups() {
 		report := primaryReport(g, reports)
 		settled = settled && (raftfsm.Vacant(g) || hasCheckedCopies(g, report))
@@ -42,7 +42,7 @@ func orphansOf(state *raftfsm.State, reports []Report, s raftfsm.Shard) (orphans
 			switch c := placement.CopyOf(r); {
 			case ok && known.IsActive():
 				settled = false
-			case ok && placement.Covers(placement.StaleIn(known.Placement, g.Id), history, c):
+			case ok && placement.Covers(placement.StaleIn(known.Placement, g.Id), lineageID, c):
 			case ok || c.Origin.Namespace == s.Namespace:
 				if decides, l := ShardOfStray(state, g.Id, r); decides.ID == s.ID {
 					orphans = append(orphans, placement.Found{Location: l, Copy: c})
@@ -55,7 +55,7 @@ func orphansOf(state *raftfsm.State, reports []Report, s raftfsm.Shard) (orphans
 
 // hasChildren reports whether orphans may have a shard's latest writes.
 func hasChildren(state *raftfsm.State, s raftfsm.Shard, orphans []placement.Found) bool {
-	return len(placement.Candidates(s.Shard, orphans, placement.History(state.Cluster()))) > 0
+	return len(placement.Candidates(s.Shard, orphans, placement.LineageID(state.Cluster()))) > 0
 }
 
 // found returns the shard's own copies and the orphans.
@@ -68,7 +68,7 @@ func (c Copies) found(s raftfsm.Shard) (all []placement.Found) {
 
 // NewestCover is placement.NewestCover for the copies of s and its orphans. The cover is not empty if c.HasChildren is set.
 func (c Copies) NewestCover(state *raftfsm.State, s raftfsm.Shard) (cover []placement.Location, certain bool) {
-	return placement.NewestCover(placement.Candidates(s.Shard, c.found(s), placement.History(state.Cluster())))
+	return placement.NewestCover(placement.Candidates(s.Shard, c.found(s), placement.LineageID(state.Cluster())))
 }
 
 // PlanChildren is like PlanShardAssignment, but replaces the shard by the children of splits that the metadata has

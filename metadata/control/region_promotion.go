@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// awaitsPromotedData reports whether a node has data that it can only serve after a forced promotion. After a region's promotion, nodes wait
+// awaitsPromotedData reports whether a node has data that it can only serve after a forced failover. After a region's promotion, nodes wait
 // for their group's new epoch. That never begins if the group is an orphan, or if its new primary was lost at once.
 func awaitsPromotedData(g *atollpb.Group, target, primary Report) bool {
 	history := target.GetWritten().GetHistoryId()

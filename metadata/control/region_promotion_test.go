@@ -25,7 +25,7 @@ func TestForcedPrimaryOfAnOrphan(t *testing.T) {
 	} {
 		end := &atollpb.Position{HistoryId: c.history, Epoch: c.epoch}
 		report := Report{Live: true, NodeReport: &atollpb.NodeReport{NodeId: "n", State: atollpb.NodeState_NODE_STATE_LOADING, Written: end}}
-		err := promotable(lineagetest.View(c.metadata).Cluster, g, []Report{report}, "n", true, time.Second)
+		err := checkNewPrimary(lineagetest.View(c.metadata).Cluster, g, []Report{report}, "n", true, time.Second)
 		if (err == nil) != c.allowed {
 			t.Errorf("%+v: %v", c, err)
 		}

@@ -124,7 +124,7 @@ func (c *Controller) silentNodeCount() int {
 }
 
 // HandleReports implements the Consensus.Reports RPC, by which followers fetch the leader's reports, and all nodes each
-// other's usage history.
+// other's past usage.
 func (c *Controller) HandleReports(_ context.Context, r *atollpb.ReportsRequest) (*atollpb.ReportsResponse, error) {
 	if r.ClusterId != c.node.ClusterID() {
 		return nil, status.Error(codes.FailedPrecondition, consensus.ErrForeign.Error())
@@ -144,7 +144,7 @@ func (c *Controller) buildReportsResponse(r *atollpb.ReportsRequest) *atollpb.Re
 	case r.Usage != nil:
 		return &atollpb.ReportsResponse{Usage: c.localUsageSeries(r.Usage)}
 	case r.HistoryOf != 0:
-		return &atollpb.ReportsResponse{History: c.localUsageHistory(r.HistoryOf)}
+		return &atollpb.ReportsResponse{History: c.localPastUsage(r.HistoryOf)}
 	case r.Pressure != nil:
 		return &atollpb.ReportsResponse{Selected: true, NamespaceIds: c.localNamespacesByPressure(r.Pressure)}
 	case len(r.LoadsOf) > 0:

@@ -12,8 +12,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// ShardLoads returns the last hour's work of the active shards of some namespaces. It omits the namespaces without a
-// history, and returns nothing if the leader runs an earlier release.
+// ShardLoads returns the last hour's work of the active shards of some namespaces. It omits the namespaces without
+// past usage, and returns nothing if the leader runs an earlier release.
 func (c *Controller) ShardLoads(ctx context.Context, namespaceIDs []uint64) ([]*atollpb.ShardLoad, error) {
 	response, err := c.requestReportsFromLeader(ctx, &atollpb.ReportsRequest{LoadsOf: namespaceIDs})
 	return response.GetLoads(), err
@@ -23,7 +23,7 @@ func (c *Controller) localShardLoads(namespaceIDs []uint64) (loads []*atollpb.Sh
 	state := c.node.State()
 	for _, id := range namespaceIDs {
 		var total atollpb.ShardLoad
-		for _, point := range c.localUsageHistory(id) {
+		for _, point := range c.localPastUsage(id) {
 			total.Commands += point.Activity.GetCommands()
 			total.ExecutionNs += point.Activity.GetExecutionNs()
 			total.CoveredMs += uint64(point.CoveredMs)
@@ -39,7 +39,7 @@ func (c *Controller) localShardLoads(namespaceIDs []uint64) (loads []*atollpb.Sh
 	return loads
 }
 
-// shardRates holds moving averages of the load of the shards of sharded namespaces. The history knows only whole namespaces,
+// shardRates holds moving averages of the load of the shards of sharded namespaces. The past usage covers only whole namespaces,
 // and these averages say how their work is divided. The zero value is ready for use.
 type shardRates struct {
 	byShard map[placement.ShardID]shardWork
@@ -52,7 +52,7 @@ type shardWork struct {
 	since, at             time.Time // The start of the first report, and the time of the sums.
 }
 
-// decay returns the weight of work of a given age. The mean age is then the same as in the history.
+// decay returns the weight of work of a given age. The mean age is then the same as in the past usage.
 func decay(age time.Duration) float64 { return math.Exp(-2 * age.Seconds() / pastusage.Span.Seconds()) }
 
 // add records the rates that one node has measured over the given time, which must be positive.

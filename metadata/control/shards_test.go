@@ -27,7 +27,7 @@ func TestShardsAreSpreadByRoom(t *testing.T) {
 	}
 }
 
-func TestHistoryAndPressureOfShards(t *testing.T) {
+func TestPastUsageAndPressureOfShards(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := newUsageLeader(t)
 		l.do(&raftfsm.CreateGroup{ID: 2})
@@ -39,13 +39,13 @@ func TestHistoryAndPressureOfShards(t *testing.T) {
 		report := func(node string, shards ...*atollpb.ShardUse) []*atollpb.UsagePoint {
 			l.report(node, false, &atollpb.NamespaceUse{NamespaceId: id, Shards: shards, Activity: &atollpb.NamespaceActivity{Commands: 1}})
 			l.report("n1", false, &atollpb.NamespaceUse{NamespaceId: other, Keys: 90})
-			return l.localUsageHistory(id)
+			return l.localPastUsage(id)
 		}
 		if points := report("n1", &atollpb.ShardUse{ShardId: a, Keys: 2}, &atollpb.ShardUse{ShardId: b, Keys: 7}); points != nil {
-			t.Errorf("the history has a part of the namespace: %v", points)
+			t.Errorf("the past usage has a part of the namespace: %v", points)
 		}
 		if points := report("p2", &atollpb.ShardUse{ShardId: b, Keys: 48}); len(points) == 0 || points[len(points)-1].Keys != 50 {
-			t.Errorf("the history is %v, want 50 keys", points)
+			t.Errorf("the past usage is %v, want 50 keys", points)
 		}
 		if got := l.localNamespacesByPressure(&atollpb.PressureQuery{Limit: 2}); !slices.Equal(got, []uint64{id, other}) {
 			t.Errorf("the order is %v, want the namespace with a nearly full shard first", got)

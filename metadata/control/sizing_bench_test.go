@@ -79,7 +79,7 @@ func BenchmarkSizing(b *testing.B) {
 		})
 		c.maintainRanking(time.Now().Add(rankingIdleMax)) // discards the ranking
 	}
-	measure(b, "controller pass", func(b *testing.B) { c.stepPromotionsAndPurges(b.Context(), term) })
+	measure(b, "controller pass", func(b *testing.B) { c.stepSwitchoversAndPurges(b.Context(), term) })
 }
 
 // measure runs f as a sub-benchmark that also reports the process's CPU time, which other load on the machine affects less.

@@ -28,11 +28,11 @@ const diskReportLag = 2500 * time.Millisecond
 const failuresMax = 16
 
 // switchoverState is what a failover controller remembers of its group's switchovers. A switchover is identified by the revision at
-// which its promotion was stored.
+// which it was stored in Group.promotion.
 type switchoverState struct {
 	// pendingRevision identifies the switchover that the controller has seen last, and pendingSince is when it first saw it.
 	//
-	// The wait for the target (promotionMax) counts from then, and not from the request. A new metadata leader therefore waits the full
+	// The wait for the target (switchoverMax) counts from then, and not from the request. A new metadata leader therefore waits the full
 	// time again.
 	pendingRevision uint64
 	pendingSince    time.Time
@@ -54,42 +54,42 @@ type switchoverState struct {
 
 // stepSwitchover advances the group's pending switchover. The primary keeps taking writes until the target is ready to
 // lead. acted is false if there is nothing to do but wait, and busy is true if the step must be retried.
-func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record, promotion *atollpb.Promotion) (acted, busy bool) {
+func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record, switchover *atollpb.Promotion) (acted, busy bool) {
 	fc.mu.Lock()
-	_, failed := fc.switchovers.failures[promotion.Revision]
-	if fc.switchovers.pendingRevision != promotion.Revision {
-		fc.switchovers.pendingRevision = promotion.Revision
+	_, failed := fc.switchovers.failures[switchover.Revision]
+	if fc.switchovers.pendingRevision != switchover.Revision {
+		fc.switchovers.pendingRevision = switchover.Revision
 		fc.switchovers.pendingSince = time.Now()
 	}
 	since := fc.switchovers.pendingSince
 	delay := fc.scale.Scale(epochAgeMin) - time.Since(fc.epochChangedAt)
-	why := fc.switchoverBlocker(r, promotion.Target)
-	contactPending := fc.firstContactPending(r.Primary.Node) || fc.firstContactPending(promotion.Target)
-	replacesGone := fc.canReplaceGonePrimary(r, promotion.Target)
+	why := fc.switchoverBlocker(r, switchover.Target)
+	contactPending := fc.firstContactPending(r.Primary.Node) || fc.firstContactPending(switchover.Target)
+	replacesGone := fc.canReplaceGonePrimary(r, switchover.Target)
 	fc.mu.Unlock()
 	switch {
-	case failed: // The failover logic now gives the primary a new epoch, which also clears the promotion.
+	case failed: // The failover logic now gives the primary a new epoch, which also clears the switchover.
 		return false, false
 	case why == "" && delay > 0:
 		retry.Sleep(ctx, delay)
 		return true, false
 	case why == "":
-		done := fc.switchOver(ctx, r, promotion)
+		done := fc.switchOver(ctx, r, switchover)
 		return true, !done
 	case replacesGone:
-		if fc.replaceGonePrimary(ctx, r, promotion) {
+		if fc.replaceGonePrimary(ctx, r, switchover) {
 			return true, false
 		}
-		if time.Since(since) < fc.promotionMax {
+		if time.Since(since) < fc.switchoverMax {
 			return true, true
 		}
 		why = fmt.Sprintf("the process of node %s is gone, but no node could take over", r.Primary.Node)
 	case contactPending: // Wait for first contact: the previous leader may already have stopped the primary for this switchover.
 		return true, true
-	case time.Since(since) < fc.promotionMax:
+	case time.Since(since) < fc.switchoverMax:
 		return false, false
 	}
-	fc.abortSwitchover(ctx, r, promotion, why)
+	fc.abortSwitchover(ctx, r, switchover, why)
 	return true, false
 }
 
@@ -131,51 +131,51 @@ func (fc *failoverController) switchoverBlocker(r group.Record, target string) s
 // switchOver stops the primary, waits for the target to receive its whole log, and proposes the target as the new
 // primary. If the target doesn't catch up in time, the old primary gets a new epoch instead, so that writes resume. It
 // returns false if the step must be retried.
-func (fc *failoverController) switchOver(ctx context.Context, r group.Record, promotion *atollpb.Promotion) bool {
-	fc.recordFailoverStart(r, Planned, fmt.Sprintf("node %s was chosen as the new primary", promotion.Target))
+func (fc *failoverController) switchOver(ctx context.Context, r group.Record, switchover *atollpb.Promotion) bool {
+	fc.recordFailoverStart(r, Planned, fmt.Sprintf("node %s was chosen as the new primary", switchover.Target))
 	timeout := fc.scale.Scale(catchUpTimeout)
 	stopping, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	stopped, err := fc.requestPromise(stopping, r.Primary.Node, &atollpb.PromiseRequest{Epoch: r.Epoch})
-	if ctx.Err() != nil { // The promotion stays pending for the next metadata leader.
+	if ctx.Err() != nil { // The switchover stays pending for the next metadata leader.
 		return false
 	}
 	// The primary may have stopped despite the error. Its next heartbeat then shows that, and it gets a new epoch.
 	if err != nil {
-		fc.abortSwitchover(ctx, r, promotion, fmt.Sprintf("the primary, node %s, did not confirm that it has stopped accepting writes: %v", r.Primary.Node, err))
+		fc.abortSwitchover(ctx, r, switchover, fmt.Sprintf("the primary, node %s, did not confirm that it has stopped accepting writes: %v", r.Primary.Node, err))
 		return true
 	}
 	catchingUp, cancel := context.WithTimeout(ctx, timeout+fc.scale.Scale(latePromiseTimeout))
 	defer cancel()
-	_, err = fc.requestPromise(catchingUp, promotion.Target, promiseAfter(r, stopped.Log, timeout))
-	if err == nil && fc.proposePrimary(ctx, r.Epoch, promotion.Target) {
+	_, err = fc.requestPromise(catchingUp, switchover.Target, promiseAfter(r, stopped.Log, timeout))
+	if err == nil && fc.proposePrimary(ctx, r.Epoch, switchover.Target) {
 		return true
 	}
 	if ctx.Err() != nil {
 		return false
 	}
-	why := fmt.Sprintf("node %s has caught up, but its promotion was not confirmed", promotion.Target)
+	why := fmt.Sprintf("node %s has caught up, but its promotion was not confirmed", switchover.Target)
 	if err != nil {
-		why = fmt.Sprintf("node %s didn't catch up with the primary's log within %v: %v", promotion.Target, timeout, err)
+		why = fmt.Sprintf("node %s didn't catch up with the primary's log within %v: %v", switchover.Target, timeout, err)
 		fc.mu.Lock()
-		fc.beginProbation(promotion.Target)
+		fc.beginProbation(switchover.Target)
 		fc.mu.Unlock()
 	}
-	fc.recordSwitchoverFailure(r, promotion, why)
+	fc.recordSwitchoverFailure(r, switchover, why)
 	return fc.proposePrimary(ctx, r.Epoch, "")
 }
 
-// replaceGonePrimary carries out an operator's promotion when automatic failover is off and the primary's process has
+// replaceGonePrimary carries out an operator's switchover when automatic failover is off and the primary's process has
 // ended. It runs an ordinary failover, but first asks the target to fence off the old primary and report its log. The
 // target therefore wins unless another member has a longer log.
-func (fc *failoverController) replaceGonePrimary(ctx context.Context, r group.Record, promotion *atollpb.Promotion) bool {
-	reason := fmt.Sprintf("node %s was chosen as the new primary, and the process of node %s is gone", promotion.Target, r.Primary.Node)
+func (fc *failoverController) replaceGonePrimary(ctx context.Context, r group.Record, switchover *atollpb.Promotion) bool {
+	reason := fmt.Sprintf("node %s was chosen as the new primary, and the process of node %s is gone", switchover.Target, r.Primary.Node)
 	fc.recordFailoverStart(r, Planned, reason)
 	asking, cancel := context.WithTimeout(ctx, fc.scale.Scale(promiseTimeout))
 	defer cancel()
-	if !fc.hasPromised(memberOf(r, promotion.Target)) {
-		if _, err := fc.requestPromise(asking, promotion.Target, &atollpb.PromiseRequest{Epoch: r.Epoch}); err != nil {
-			fc.log.Debug("no promise", "node_id", promotion.Target, "epoch", r.Epoch, "err", err)
+	if !fc.hasPromised(memberOf(r, switchover.Target)) {
+		if _, err := fc.requestPromise(asking, switchover.Target, &atollpb.PromiseRequest{Epoch: r.Epoch}); err != nil {
+			fc.log.Debug("no promise", "node_id", switchover.Target, "epoch", r.Epoch, "err", err)
 			return false
 		}
 	}
@@ -189,27 +189,27 @@ func replaceable(g *atollpb.Group, target string) bool {
 	return ok && r.Failover != group.On && r.MayLead(memberOf(r, target))
 }
 
-// abortSwitchover records why a switchover failed, and removes the pending promotion from the metadata.
-func (fc *failoverController) abortSwitchover(ctx context.Context, r group.Record, promotion *atollpb.Promotion, why string) {
-	fc.recordSwitchoverFailure(r, promotion, why)
-	if _, err := fc.propose(ctx, &raftfsm.AbortPromotion{PromotionRevision: promotion.Revision}); err != nil {
+// abortSwitchover records why a switchover failed, and removes the pending switchover from the metadata.
+func (fc *failoverController) abortSwitchover(ctx context.Context, r group.Record, switchover *atollpb.Promotion, why string) {
+	fc.recordSwitchoverFailure(r, switchover, why)
+	if _, err := fc.propose(ctx, &raftfsm.AbortPromotion{PromotionRevision: switchover.Revision}); err != nil {
 		fc.log.Debug("the promotion isn't aborted", "err", err)
 	}
 }
 
 // recordSwitchoverFailure stores and logs why a switchover failed, and delays the next automatic switchover.
-func (fc *failoverController) recordSwitchoverFailure(r group.Record, promotion *atollpb.Promotion, why string) {
-	fc.recordFailoverStart(r, Planned, fmt.Sprintf("node %s was chosen as the new primary", promotion.Target))
+func (fc *failoverController) recordSwitchoverFailure(r group.Record, switchover *atollpb.Promotion, why string) {
+	fc.recordFailoverStart(r, Planned, fmt.Sprintf("node %s was chosen as the new primary", switchover.Target))
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if len(fc.switchovers.failures) >= failuresMax {
 		clear(fc.switchovers.failures)
 	}
-	fc.switchovers.failures[promotion.Revision] = why
+	fc.switchovers.failures[switchover.Revision] = why
 	fc.progress.report.Failed = why
-	fc.switchovers.failedTarget = promotion.Target
+	fc.switchovers.failedTarget = switchover.Target
 	fc.switchovers.nextAutoAt = time.Now().Add(fc.switchovers.autoBackoff.Next())
-	fc.log.Warn("the switchover was aborted", "target", promotion.Target, "primary", r.Primary.Node, "why", why)
+	fc.log.Warn("the switchover was aborted", "target", switchover.Target, "primary", r.Primary.Node, "why", why)
 }
 
 // beginAutoSwitchover begins a switchover if the primary is draining, stopping, unfit to lead or cut off from other groups, and another

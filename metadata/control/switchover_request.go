@@ -15,7 +15,7 @@ import (
 )
 
 // HandleSwitchover implements the Metadata.HandOver RPC, by which a data node requests or aborts a switchover. It records
-// the promotion in the metadata, and waits until the failover controller has carried it out. A follower forwards the
+// the switchover in the metadata, and waits until the failover controller has carried it out. A follower forwards the
 // request to the leader.
 func (c *Controller) HandleSwitchover(ctx context.Context, request *atollpb.HandOverRequest, options consensus.ProposeOptions) (*atollpb.HandOverResponse, error) {
 	g := c.node.State().GroupOfNode(request.NodeId)
@@ -45,7 +45,7 @@ func (c *Controller) HandleSwitchover(ctx context.Context, request *atollpb.Hand
 		return fc.switchoverResponse("", "", nil)
 	}
 	anyTarget := request.Target == ""
-	target, begun, err := c.beginPromotion(ctx, fc, target, anyTarget, options)
+	target, begun, err := c.beginSwitchover(ctx, fc, target, anyTarget, options)
 	if err != nil {
 		return fc.switchoverResponse(target, "", err)
 	}
@@ -59,17 +59,17 @@ func (c *Controller) HandleSwitchover(ctx context.Context, request *atollpb.Hand
 	}
 	options.TokenID = "" // The timeout ends the switchover, even if the requester's token is gone by now.
 	_, err = c.node.Propose(context.WithoutCancel(ctx), &raftfsm.AbortPromotion{PromotionRevision: begun}, options)
-	if errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeConflict}) { // The promotion ended just before the abort.
+	if errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeConflict}) { // The switchover ended just before the abort.
 		err = nil
 	}
 	return fc.switchoverResponse(target, fmt.Sprintf("node %s couldn't take over within %v", target, wait), err)
 }
 
-// beginPromotion proposes a planned promotion of target, and returns the promotion's target and revision. If a
-// promotion is already pending, it returns the pending promotion instead, provided that the targets match or anyTarget
-// is set. That case is common, because the failover controller begins a promotion by itself when the primary is
+// beginSwitchover proposes a switchover to target, and returns the switchover's target and revision. If a
+// switchover is already pending, it returns the pending one instead, provided that the targets match or anyTarget
+// is set. That case is common, because the failover controller begins a switchover by itself when the primary is
 // stopping.
-func (c *Controller) beginPromotion(ctx context.Context, fc *failoverController, target string, anyTarget bool, options consensus.ProposeOptions) (string, uint64, error) {
+func (c *Controller) beginSwitchover(ctx context.Context, fc *failoverController, target string, anyTarget bool, options consensus.ProposeOptions) (string, uint64, error) {
 	begun, err := c.node.Propose(ctx, &raftfsm.BeginPromotion{Target: target}, options)
 	pending := fc.state().Group(fc.id).GetPromotion()
 	canJoin := pending != nil && (anyTarget || pending.Target == target)
@@ -97,13 +97,13 @@ func (fc *failoverController) switchoverResponse(target, why string, err error) 
 }
 
 // switchoverFailure returns why the switchover that began at a revision failed, or "" if no failure is known.
-func (fc *failoverController) switchoverFailure(promotion uint64) string {
+func (fc *failoverController) switchoverFailure(revision uint64) string {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	return fc.switchovers.failures[promotion]
+	return fc.switchovers.failures[revision]
 }
 
-// switchoverTarget returns the node that a switchover request should promote, or the reason why there is none. Both are
+// switchoverTarget returns the node that a switchover request should make primary, or the reason why there is none. Both are
 // empty if nothing needs to be done: the named target is already the primary, or no target is named and the requesting
 // node is not the primary.
 func (fc *failoverController) switchoverTarget(request *atollpb.HandOverRequest) (target, why string) {

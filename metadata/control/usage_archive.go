@@ -25,14 +25,14 @@ const (
 	fetchBytesMax = 8 << 20
 )
 
-// usageArchive is the part of the usage history that outlasts a leader.
+// usageArchive is the part of the past usage that outlasts a leader.
 type usageArchive struct {
 	pastusage.Archive
 	files   *pastusage.Files
 	audited atomic.Uint64 // The revision up to which the marks were taken from the audit log.
 }
 
-// runUsageArchive records each step of the history that this node has reports for, fetches the other nodes' steps, and stores all.
+// runUsageArchive records each step of the past usage that this node has reports for, fetches the other nodes' steps, and stores all.
 func (c *Controller) runUsageArchive(ctx context.Context) {
 	if c.config.Dir != "" {
 		c.archive.files.Load(time.Now(), &c.archive.Archive)
@@ -69,11 +69,11 @@ func (c *Controller) saveArchive() {
 func (c *Controller) recordSteps(now, endedBy time.Time) {
 	state := c.node.State()
 	c.mu.Lock()
-	if c.history.IsAheadOf(now) { // The clock was set back. A new writer keeps the repeated steps apart from the first ones.
-		c.history = pastusage.New(pastusage.BytesMax)
+	if c.pastUsage.IsAheadOf(now) { // The clock was set back. A new writer keeps the repeated steps apart from the first ones.
+		c.pastUsage = pastusage.New(pastusage.BytesMax)
 		c.recorder = pastusage.NewRecorder()
 	}
-	starts := c.history.PendingSteps(endedBy)
+	starts := c.pastUsage.PendingSteps(endedBy)
 	c.mu.Unlock()
 	for _, start := range starts {
 		c.archive.Merge(now, c.recorder.Record(start, c.takeStep(state, now, start)))
@@ -84,8 +84,8 @@ func (c *Controller) recordSteps(now, endedBy time.Time) {
 func (c *Controller) takeStep(state *raftfsm.State, now, start time.Time) map[pastusage.Subject]*atollpb.UsagePoint {
 	ids := c.recorder.Tracked()
 	c.mu.Lock()
-	points := c.history.TakeStep(start, slices.Collect(state.Groups()))
-	for _, id := range c.history.Busiest(start) {
+	points := c.pastUsage.TakeStep(start, slices.Collect(state.Groups()))
+	for _, id := range c.pastUsage.Busiest(start) {
 		ids[id] = struct{}{}
 	}
 	c.mu.Unlock()
@@ -101,7 +101,7 @@ func (c *Controller) takeStep(state *raftfsm.State, now, start time.Time) map[pa
 			continue
 		}
 		c.mu.Lock()
-		p := c.history.PointAt(now, c.historyQuery(state, n, now), start)
+		p := c.pastUsage.PointAt(now, c.pastUsageQuery(state, n, now), start)
 		c.mu.Unlock()
 		if p != nil {
 			points[pastusage.SubjectOf(n)] = p
@@ -157,7 +157,7 @@ func (c *Controller) fetchArchive(ctx context.Context, addr string) error {
 	})
 }
 
-// UsageSeries returns a period of the history of a namespace, a data node or the cluster.
+// UsageSeries returns a period of the past usage of a namespace, a data node or the cluster.
 func (c *Controller) UsageSeries(ctx context.Context, q *atollpb.UsageQuery) (*atollpb.UsageSeries, error) {
 	request := &atollpb.ReportsRequest{Usage: q}
 	if period, _ := pastusage.PeriodNamed(q.Period); period.Step == pastusage.Step {

@@ -15,10 +15,10 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// BenchmarkUsageHistory measures all that the history costs a leader whose 10,000 namespaces each run commands and change their size
+// BenchmarkPastUsage measures all that the past usage costs a leader whose 10,000 namespaces each run commands and change their size
 // in every second. An iteration is one step, with a change of the metadata, the files and the answers to two peers.
 // Use -benchtime 150x for more than an hour.
-func BenchmarkUsageHistory(b *testing.B) {
+func BenchmarkPastUsage(b *testing.B) {
 	c, _ := sizingLeader(b)
 	reports := busyReports(b, c)
 	state, now := c.node.State(), time.Now().Truncate(pastusage.Step)
@@ -35,10 +35,10 @@ func BenchmarkUsageHistory(b *testing.B) {
 		state = c.node.State()
 		for range pastusage.Step / time.Second {
 			for _, r := range reports {
-				c.history.AddReport(now, r, 0)
+				c.pastUsage.AddReport(now, r, 0)
 				for _, use := range r.NamespaceUses {
 					use.Keys++
-					c.addToHistory(state, group, r, use, now)
+					c.addToPastUsage(state, group, r, use, now)
 				}
 			}
 			now = now.Add(time.Second)

@@ -163,7 +163,7 @@ func TestResume(t *testing.T) {
 	})
 }
 
-func TestOtherHistoryTakesAFullView(t *testing.T) {
+func TestOtherLineageTakesAFullView(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		s := newSource(t)
 		a := s.create("a")

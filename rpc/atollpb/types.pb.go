@@ -3204,7 +3204,7 @@ type Regions struct {
 	Switching   *RegionSwitch          `protobuf:"bytes,3,opt,name=switching,proto3" json:"switching,omitempty"`                         // set while a planned switch is under way
 	Promotion   *RegionPromotion       `protobuf:"bytes,10,opt,name=promotion,proto3" json:"promotion,omitempty"`                        // the last one
 	LostChanges *LostChanges           `protobuf:"bytes,15,opt,name=lost_changes,json=lostChanges,proto3" json:"lost_changes,omitempty"` // unset: no node has returned with changes that a promotion has lost
-	// In the metadata history promoted_history_id, the copies of shards keep naming copy_history_id. See placement.History.
+	// In the metadata history promoted_history_id, the copies of shards keep naming copy_history_id. See placement.LineageID.
 	PromotedHistoryId string `protobuf:"bytes,20,opt,name=promoted_history_id,json=promotedHistoryId,proto3" json:"promoted_history_id,omitempty"`
 	CopyHistoryId     string `protobuf:"bytes,21,opt,name=copy_history_id,json=copyHistoryId,proto3" json:"copy_history_id,omitempty"`
 	unknownFields     protoimpl.UnknownFields

@@ -100,11 +100,11 @@ func (p Plan) Steps(ctx context.Context, api *adminapi.Client) (steps []string, 
 	}
 	// The metadata service begins a switchover when it sees that a primary is draining.
 	if p.Primary && !p.draining {
-		promotion, err := api.Promote(ctx, p.Group.ID, adminapi.Promote{}, adminapi.DryRun())
+		switchover, err := api.Promote(ctx, p.Group.ID, adminapi.Promote{}, adminapi.DryRun())
 		if err != nil {
 			return nil, err
 		}
-		steps = append(steps, fmt.Sprintf("The best replica, at present %s, would become the primary.", promotion.Target))
+		steps = append(steps, fmt.Sprintf("The best replica, at present %s, would become the primary.", switchover.Target))
 	}
 	if p.Leader {
 		steps = append(steps, "Another node would become the metadata leader.")

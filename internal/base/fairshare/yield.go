@@ -40,8 +40,8 @@ func (p *Pool[H]) closeWindow() {
 		return
 	}
 	candidates := p.candidates()
-	claims := p.claims()
-	for _, has := range claims[:min(len(claims), max(1, p.limits.Slots/endedShare))] {
+	held := p.slotsHeldByWaiters()
+	for _, has := range held[:min(len(held), max(1, p.limits.Slots/endedShare))] {
 		slot := chooseSlotToEnd(candidates, has)
 		if slot == nil {
 			break
@@ -53,22 +53,22 @@ func (p *Pool[H]) closeWindow() {
 	p.openWindow()
 }
 
-// claims returns, for each waiting request, how many slots its holder has before that request is served. The smallest come first.
+// slotsHeldByWaiters returns, for each waiting request, how many slots its holder has before that request is served. The smallest come first.
 // It leaves out the requests that will get the slots of work which has already been ended.
-func (p *Pool[H]) claims() []int {
-	var claims []int
+func (p *Pool[H]) slotsHeldByWaiters() []int {
+	var held []int
 	for e := p.queue.Front(); e != nil; e = e.Next() {
 		h := e.Value.(*holder[H])
 		for earlier := range h.waiting.Len() {
-			claims = append(claims, len(h.slots)+earlier)
+			held = append(held, len(h.slots)+earlier)
 		}
 	}
-	slices.Sort(claims)
+	slices.Sort(held)
 	ended := 0
 	for _, h := range p.holders {
 		ended += h.ended
 	}
-	return claims[min(ended, len(claims)):]
+	return held[min(ended, len(held)):]
 }
 
 // candidate is a slot whose work may be ended.

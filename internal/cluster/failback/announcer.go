@@ -25,7 +25,7 @@ const (
 // Knowledge is what a node knows about the cluster. It is zero if the node has no metadata.
 type Knowledge struct {
 	Own       *lineage.Claim
-	Successor *lineage.Claim // The promoted history that has stopped the node, or nil.
+	Successor *lineage.Claim // The promoted lineage that has stopped the node, or nil.
 	Cluster   *atollpb.ClusterInfo
 	Nodes     iter.Seq[*atollpb.Node]
 }
@@ -36,7 +36,7 @@ type recipient struct {
 	metadata bool
 }
 
-// announcement returns the promoted history that the node knows of, and the nodes that may not know it.
+// announcement returns the promoted lineage that the node knows of, and the nodes that may not know it.
 func (k Knowledge) announcement() (promoted *lineage.Claim, recipients []recipient) {
 	promoted = k.Successor
 	if promoted == nil {
@@ -68,7 +68,7 @@ type Announcer struct {
 
 // Run works until ctx ends.
 func (a Announcer) Run(ctx context.Context) {
-	told := map[recipient]string{} // The id of the last history that was announced.
+	told := map[recipient]string{} // The id of the last lineage that was announced.
 	for range retry.Ticks(ctx, announceEvery) {
 		promoted, recipients := a.Knowledge().announcement()
 		answered := make([]bool, len(recipients))
@@ -118,7 +118,7 @@ func (a Announcer) announce(ctx context.Context, to recipient, promoted *lineage
 	return err
 }
 
-// Receive treats an announcement like a call from a node of the promoted history. It ignores any other claim. The gate has
+// Receive treats an announcement like a call from a node of the promoted lineage. It ignores any other claim. The gate has
 // not checked the origin of an announced claim, so even one that names a metadata node must be plausible.
 func Receive(g *gate.Gate, cluster *atollpb.ClusterInfo, r *atollpb.AnnounceRequest) {
 	own := g.Own()

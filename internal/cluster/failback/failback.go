@@ -1,9 +1,9 @@
 // Package failback has what data nodes and metadata nodes share for the return of a region after the promotion of another.
 //
-// A promotion begins a new history of the metadata without asking the active region, which may only have been cut off. That
+// A promotion begins a new lineage of the metadata without asking the active region, which may only have been cut off. That
 // region's changes after the fork are the abandoned branch. Each of its nodes returns in these steps:
 //
-//  1. It hears of the new history, stops serving, and stores that fact. Ordinary calls use only some of the links between the
+//  1. It hears of the new lineage, stops serving, and stores that fact. Ordinary calls use only some of the links between the
 //     regions, and would tell only the nodes at their ends. So every node that knows of the promotion announces it.
 //  2. It reports its metadata. The service repeats the branch's revocations, and lists its other changes for the operator. The node
 //     accepts no token before it has that result, or a token that it has seen revoked would work again (guarantee P3).
@@ -21,7 +21,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// revisionLeadMax is how far above a node's history a plausible promoted one can be. It allows for thousands of missed promotions.
+// revisionLeadMax is how far above a node's lineage a plausible promoted one can be. It allows for thousands of missed promotions.
 const revisionLeadMax = 1 << 40
 
 // IsPlausible reports whether a node with this cluster record should believe a promotion that no metadata node vouches for.
@@ -45,7 +45,7 @@ func WasAbandoned(cluster *atollpb.ClusterInfo, revision uint64) bool {
 	})
 }
 
-// HasLostChanges reports whether a promotion has replaced the history of former, and current lacks some of its changes.
+// HasLostChanges reports whether a promotion has replaced the lineage of former, and current lacks some of its changes.
 func HasLostChanges(current, former *lineage.Claim) bool {
 	return lineage.Promoted(current, former) && !lineage.Contains(current, former)
 }

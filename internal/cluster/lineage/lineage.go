@@ -9,8 +9,8 @@
 // part of. A claim is a revision together with those segments, and names exactly one state. One state is an ancestor of
 // another if both put its revision into the same segment. Otherwise they are on different branches.
 //
-// A restore, a recovery or a region's promotion leaves a branch on purpose. It begins a new history, above every revision that is known to have
-// been issued. Histories are ordered by the revision at which they began, and a later one supersedes the earlier ones.
+// A restore, a recovery or a region's promotion leaves a branch on purpose. It begins a new lineage, above every revision that is known to have
+// been issued. Lineages are ordered by the revision at which they began, and a later one supersedes the earlier ones.
 package lineage
 
 import (
@@ -81,8 +81,8 @@ const (
 	Ahead       Relation = "ahead"       // The peer's state is a descendant.
 	FarAhead    Relation = "far ahead"   // The peer has a higher revision, and its claim has too few segments to say more.
 	Forked      Relation = "forked"      // Each state has changes that the other lacks, and no operator has chosen between them.
-	Superseded  Relation = "superseded"  // The peer's history is an earlier one.
-	Superseding Relation = "superseding" // The peer's history is a later one.
+	Superseded  Relation = "superseded"  // The peer's lineage is an earlier one.
+	Superseding Relation = "superseding" // The peer's lineage is a later one.
 )
 
 // KnowsMore reports whether the peer has committed changes that the node lacks. If the node has the service's newest state,
@@ -97,7 +97,7 @@ func Compare(own, peer *Claim) Relation {
 	case own == nil || peer == nil || own.ClusterId != peer.ClusterId:
 		return Unknown
 	case own.HistoryId != peer.HistoryId:
-		return compareHistories(own, peer)
+		return compareLineages(own, peer)
 	case len(own.Segments) == 0 && len(peer.Segments) == 0:
 		return Unknown
 	}
@@ -119,7 +119,7 @@ func Compare(own, peer *Claim) Relation {
 	return Ahead
 }
 
-func compareHistories(own, peer *Claim) Relation {
+func compareLineages(own, peer *Claim) Relation {
 	if len(own.Segments) == 0 || len(peer.Segments) == 0 {
 		return Unknown
 	}
@@ -137,7 +137,7 @@ func beganLater(a, b *Claim) bool {
 	return cmp.Or(cmp.Compare(a.BeganRevision, b.BeganRevision), cmp.Compare(a.BeganMs, b.BeganMs), cmp.Compare(a.HistoryId, b.HistoryId)) > 0
 }
 
-// supersedes reports whether the node with the earlier history may simply adopt the later one.
+// supersedes reports whether the node with the earlier lineage may simply adopt the later one.
 func supersedes(later, earlier *Claim) bool {
 	if missedByRecovery(later, earlier) {
 		return false

@@ -10,11 +10,11 @@ import (
 // promotionGap is the number of revisions that a region can issue, after another one was promoted, before their ids and epochs collide.
 const promotionGap = 10_000_000
 
-// Promoted reports whether later's history has replaced earlier's through the promotion of a region, or through several. Either may be nil.
+// Promoted reports whether later's lineage has replaced earlier's through the promotion of a region, or through several. Either may be nil.
 //
-// The operator has then accepted the loss of whatever only the earlier history has, so its nodes are no witnesses. That holds for all
+// The operator has then accepted the loss of whatever only the earlier lineage has, so its nodes are no witnesses. That holds for all
 // of its branches, because a promotion may have continued Raft entries that were never committed. Of two regions that were promoted
-// independently, the one whose history began at the higher revision wins.
+// independently, the one whose lineage began at the higher revision wins.
 func Promoted(later, earlier *Claim) bool {
 	if later.GetPromotionId() == "" || earlier == nil {
 		return false
@@ -27,7 +27,7 @@ func Promoted(later, earlier *Claim) bool {
 	return beganLater(later, earlier) && !slices.ContainsFunc(later.Segments, restoredSince)
 }
 
-// PromotionRevision returns the revision at which a promoted history begins, at least ten million above the highest known one. rank is
+// PromotionRevision returns the revision at which a promoted lineage begins, at least ten million above the highest known one. rank is
 // the position of the promoted region among all regions, sorted by name.
 //
 // The regions take turns in owning blocks of ten million revisions. Two regions that are promoted without contact would otherwise

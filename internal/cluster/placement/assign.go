@@ -10,11 +10,11 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// Covers reports whether a listing of a stale copy, which may be nil, permits its group to drop c. history is that of
+// Covers reports whether a listing of a stale copy, which may be nil, permits its group to drop c. lineageID is that of
 // the view with the listing. A listing covers nothing that a later move has written or sealed. It covers a copy from
-// another metadata history only if an assignment made it, because a restored record may be older than that copy.
-func Covers(s *atollpb.StaleCopy, history string, c Copy) bool {
-	known := c.History == history || c == Copy{} || s.GetAnyHistory()
+// another lineage only if an assignment made it, because a restored record may be older than that copy.
+func Covers(s *atollpb.StaleCopy, lineageID string, c Copy) bool {
+	known := c.History == lineageID || c == Copy{} || s.GetAnyHistory()
 	return s != nil && known && c.lastMove() <= s.Move
 }
 
@@ -67,7 +67,7 @@ func Assign(p *atollpb.Placement, group uint32, beginEmpty bool, at Moment) *ato
 	return next
 }
 
-// Discard lists the copies in the given groups as stale, whichever metadata history they belong to. It skips the owner
+// Discard lists the copies in the given groups as stale, whichever lineage they belong to. It skips the owner
 // of an active shard, and the target of the open move.
 func Discard(p *atollpb.Placement, groups []uint32, dropAtMs int64, at Moment) *atollpb.Placement {
 	next := clone(p)
@@ -110,15 +110,15 @@ func (c Copy) Report(id ShardID, keys uint64) *atollpb.CopyReport {
 
 // LeftBehind returns, by group, the copies that were sealed by a move that was switched, and are still listed. A
 // group drops the rows of an aborted attempt at once, so a past owner's listing stands for its old copy.
-func LeftBehind(p *atollpb.Placement, history string) map[uint32]Copy {
+func LeftBehind(p *atollpb.Placement, lineageID string) map[uint32]Copy {
 	copies, movedBy := map[uint32]Copy{}, p.GetPlacedBy()
 	if s := StaleIn(p, Owner(p)); p.GetState() == Retired && s != nil && !s.AnyHistory {
-		copies[s.Group] = Copy{Move: p.PlacedBy, SealedBy: p.RetiredBy, History: history}
+		copies[s.Group] = Copy{Move: p.PlacedBy, SealedBy: p.RetiredBy, History: lineageID}
 	}
 	for _, past := range slices.Backward(p.GetPast()) {
 		_, later := copies[past.Group]
 		if s := StaleIn(p, past.Group); s != nil && !s.AnyHistory && !later && p.Move.GetTarget() != past.Group {
-			copies[past.Group] = Copy{Move: past.PlacedBy, SealedBy: movedBy, History: history}
+			copies[past.Group] = Copy{Move: past.PlacedBy, SealedBy: movedBy, History: lineageID}
 		}
 		movedBy = past.PlacedBy
 	}

@@ -16,8 +16,8 @@ func TestBegin(t *testing.T) {
 	}{
 		{"no copy", 3, 10, Copy{}, true},
 		{"stale copy", 3, 10, Copy{SealedBy: 5, History: "h"}, true},
-		{"dropped in another history", 3, 10, Copy{Phase: Dropped, Move: 50, History: "old"}, true},
-		{"complete in another history", 3, 10, Copy{Move: 5, History: "old"}, false},
+		{"dropped in another lineage", 3, 10, Copy{Phase: Dropped, Move: 50, History: "old"}, true},
+		{"complete in another lineage", 3, 10, Copy{Move: 5, History: "old"}, false},
 		{"already arrived", 3, 10, Copy{Move: 10, History: "h"}, false},
 		{"already aborted and dropped", 3, 10, Copy{Phase: Dropped, Move: 10, History: "h"}, false},
 		{"another epoch", 4, 10, Copy{}, false},
@@ -45,7 +45,7 @@ func TestDrop(t *testing.T) {
 		{"rows of the aborted attempt", Copy{Phase: Incoming, Move: 10, History: "h"}, 99, false, true, true},
 		{"low disk", sealed, 99, true, true, true},
 		{"written by a later move", Copy{Move: 12, History: "h"}, 100, false, true, false},
-		{"another history", Copy{SealedBy: 10, History: "old"}, 100, true, true, false},
+		{"another lineage", Copy{SealedBy: 10, History: "old"}, 100, true, true, false},
 	} {
 		next, due := Drop(a, c.rows, c.nowMs, c.low)
 		if (due != nil) != c.due || (next != c.rows) != c.dropped {
@@ -60,11 +60,11 @@ func TestUnseal(t *testing.T) {
 		view Admission
 		ok   bool
 	}{
-		"aborted":                  {Admission{Group: 1, Revision: 11, History: "h", Placement: nil}, true},
-		"open":                     {Admission{Group: 1, Revision: 11, History: "h", Placement: &atollpb.Placement{Move: &atollpb.Move{Id: 10}}}, false},
-		"switched":                 {Admission{Group: 1, Revision: 11, History: "h", Placement: &atollpb.Placement{Owner: 2, PlacedBy: 10}}, false},
-		"newer than the view":      {Admission{Group: 1, Revision: 9, History: "h", Placement: nil}, false},
-		"another metadata history": {Admission{Group: 1, Revision: 11, History: "restored", Placement: nil}, false},
+		"aborted":             {Admission{Group: 1, Revision: 11, History: "h", Placement: nil}, true},
+		"open":                {Admission{Group: 1, Revision: 11, History: "h", Placement: &atollpb.Placement{Move: &atollpb.Move{Id: 10}}}, false},
+		"switched":            {Admission{Group: 1, Revision: 11, History: "h", Placement: &atollpb.Placement{Owner: 2, PlacedBy: 10}}, false},
+		"newer than the view": {Admission{Group: 1, Revision: 9, History: "h", Placement: nil}, false},
+		"another lineage":     {Admission{Group: 1, Revision: 11, History: "restored", Placement: nil}, false},
 	} {
 		if next, ok := Unseal(c.view, sealed); ok != c.ok || (next.SealedBy == 0) != ok {
 			t.Errorf("%s: %+v, %v", name, next, ok)

@@ -24,13 +24,13 @@ type Found struct {
 	Copy
 }
 
-// Candidates returns the complete copies that may have a shard's latest writes. history is that of the metadata, which
+// Candidates returns the complete copies that may have a shard's latest writes. lineageID is that of the metadata, which
 // knows how its own splits ended, as it does for those before the shard was placed.
-func Candidates(s Shard, found []Found, history string) []Found {
+func Candidates(s Shard, found []Found, lineageID string) []Found {
 	return slices.DeleteFunc(slices.Clone(found), func(f Found) bool {
 		inside := s.Slots.Contains(f.Slots.First) && s.Slots.Contains(f.Slots.Last) && f.Slots != s.Slots
 		older := f.Move < s.Placement.GetPlacedBy() && s.Placement.Assignment == nil
-		return !f.IsComplete() || f.Shard != s.ID && (f.History == history || older || !inside)
+		return !f.IsComplete() || f.Shard != s.ID && (f.History == lineageID || older || !inside)
 	})
 }
 

@@ -55,7 +55,7 @@ type Copy struct {
 	Phase    Phase
 	Move     uint64 // The move that brought the rows here, or 0 if the namespace was created here.
 	SealedBy uint64 // The move that has stopped the group from executing commands, or 0.
-	// History is the ID of the metadata history to which the move IDs belong. After the metadata has been restored from
+	// History is the ID of the lineage to which the move IDs belong. After the metadata has been restored from
 	// a backup, the namespace's record may be older than the copy.
 	History string
 	Origin  Origin
@@ -91,7 +91,7 @@ func (c Copy) CheckWritable() error {
 type Admission struct {
 	Group     uint32 // The group of the node that executes the command.
 	Revision  uint64
-	History   string             // The result of History for the view.
+	History   string             // The view's lineage, as LineageID returns it.
 	Placement *atollpb.Placement // May be nil.
 	Origin    Origin             // Shard.Origin. Only Begin and Adopt need it.
 }

@@ -26,7 +26,7 @@ func TestCheck(t *testing.T) {
 		{"source after the seal", 1, 10, moving, sealed, ErrSealed},
 		{"seal newer than the view", 1, 9, nil, sealed, ErrSealed},
 		{"seal of an aborted move, not yet cleared", 1, 11, nil, sealed, ErrSealed},
-		{"seal of another metadata history", 1, 11, nil, Copy{SealedBy: 10, History: "old"}, ErrSealed},
+		{"seal of another lineage", 1, 11, nil, Copy{SealedBy: 10, History: "old"}, ErrSealed},
 		{"target before the switch", 2, 10, moving, Copy{Move: 10, History: "h"}, ErrOtherGroup},
 		{"target after the switch", 2, 11, moved, Copy{Move: 10, History: "h"}, nil},
 		{"replica without any rows", 2, 11, moved, Copy{}, ErrNotArrived},

@@ -17,7 +17,7 @@ import (
 //
 // A restored cluster has the same problem, and solves it with assignments once its primaries report. That can't undo a split, since the
 // children that have arrived would take writes meanwhile. But a promotion knows all copies before any group serves. So it corrects the
-// records in the change that begins the new history:
+// records in the change that begins the new lineage:
 //
 //   - A shard returns to its last owner that has the copy which it served. That copy has a prefix of the shard's writes. The copy of an
 //     attempt that was never switched isn't used, because it may have writes that a failover of its source has lost since.
@@ -27,21 +27,21 @@ import (
 //   - All other copies are listed as stale.
 //
 // The result is a record in which the missing moves were aborted. It knows how every move in the logs has ended, unlike restored metadata.
-// Copies therefore keep naming the former history, and the primaries clear seals, write missing ones and drop copies as they always do.
+// Copies therefore keep naming the former lineage, and the primaries clear seals, write missing ones and drop copies as they always do.
 
 // unservedGrace is the least time for which a group keeps an outdated copy of a shard that no group serves after a promotion.
 const unservedGrace = 24 * time.Hour
 
 // Promotion is what AfterPromotion needs to know.
 type Promotion struct {
-	HistoryID string // Of the metadata history that the promotion begins.
+	LineageID string // Of the lineage that the promotion begins.
 	At        Moment
 	// Copies has the copies at the end of each new primary's log, by group. It has no key for a group that waits for its data.
 	Copies map[uint32][]*atollpb.CopyReport
 }
 
-// History returns the id of the metadata history that copies name. A restore or a recovery changes it, and a promotion doesn't.
-func History(cluster *atollpb.ClusterInfo) string {
+// LineageID returns the id of the lineage that copies name. A restore or a recovery changes it, and a promotion doesn't.
+func LineageID(cluster *atollpb.ClusterInfo) string {
 	if regions := cluster.GetRegions(); regions.GetPromotedHistoryId() == cluster.GetMetadataHistoryId() {
 		return regions.GetCopyHistoryId()
 	}
@@ -49,19 +49,19 @@ func History(cluster *atollpb.ClusterInfo) string {
 }
 
 // AfterPromotion makes the placements in a full view agree with the copies of the promoted region. The view must still name the former
-// history. Its cluster record is changed in place, and the namespaces that change are replaced.
+// lineage. Its cluster record is changed in place, and the namespaces that change are replaced.
 func AfterPromotion(view *atollpb.ViewFrame, p Promotion) (rollbacks []Rollback) {
 	found := takeInventory(p.Copies)
-	history := History(view.Cluster)
+	lineageID := LineageID(view.Cluster)
 	view.Cluster.Regions = cmp.Or(view.Cluster.Regions, &atollpb.Regions{})
-	view.Cluster.Regions.PromotedHistoryId = p.HistoryID
-	view.Cluster.Regions.CopyHistoryId = history
+	view.Cluster.Regions.PromotedHistoryId = p.LineageID
+	view.Cluster.Regions.CopyHistoryId = lineageID
 	for i, n := range view.Namespaces {
 		// A tombstone stays until the standbys have purged too, and a new primary repeats the purges that its log lacks.
 		if n.Placement == nil || n.State == atollpb.NamespaceState_NAMESPACE_STATE_DELETED {
 			continue
 		}
-		s := settlement{inventory: found, history: history, at: p.At, namespace: proto.CloneOf(n)}
+		s := settlement{inventory: found, lineageID: lineageID, at: p.At, namespace: proto.CloneOf(n)}
 		s.run()
 		rollbacks = append(rollbacks, s.rollbacks...)
 		if !proto.Equal(s.namespace, n) {

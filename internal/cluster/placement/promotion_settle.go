@@ -15,7 +15,7 @@ const (
 // settlement applies the rules of promotion.go to one namespace.
 type settlement struct {
 	inventory
-	history   string
+	lineageID string
 	at        Moment
 	namespace *atollpb.Namespace
 	rollbacks []Rollback
@@ -158,7 +158,7 @@ func (s *settlement) listOtherCopies(shard Shard) {
 		if mayBeNeeded { // An assignment refuses a discarded copy that has no grace period.
 			dropAtMs = s.at.TimeMs + unservedGrace.Milliseconds()
 		}
-		if !Covers(listed, s.history, c) {
+		if !Covers(listed, s.lineageID, c) {
 			next = Discard(next, []uint32{group}, dropAtMs, s.at)
 		}
 		if mayBeNeeded || listed.GetAwaitsStandby() {
@@ -174,7 +174,7 @@ func (s *settlement) isOutdated(shard Shard, group uint32, c Copy) bool {
 	switch {
 	case c.Phase == Dropped:
 		return false
-	case c.Phase == Incoming, c.History == s.history:
+	case c.Phase == Incoming, c.History == s.lineageID:
 		return true
 	case c == Copy{} && len(shard.Placement.GetPast()) == PastMax: // The record may have forgotten where the shard was created.
 		return true
@@ -189,7 +189,7 @@ func (s *settlement) listForgottenChildren() {
 	var forgotten []Location
 	for _, child := range s.children[s.namespace.Id] {
 		_, known := FindShard(s.namespace, child.Shard)
-		if !known && child.History == s.history {
+		if !known && child.History == s.lineageID {
 			forgotten = append(forgotten, child.Location)
 		}
 	}

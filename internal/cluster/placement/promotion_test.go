@@ -50,7 +50,7 @@ func TestPromotionWithMissingOrForeignCopies(t *testing.T) {
 			map[uint32]Copy{1: dropped, 2: {Move: 5, History: "h"}, 3: {Move: 7, History: "earlier"}}, "group 2, 0 listed, 0 held",
 		},
 	} {
-		promotion := Promotion{HistoryID: "promoted", At: Moment{Revision: 100}, Copies: map[uint32][]*atollpb.CopyReport{}}
+		promotion := Promotion{LineageID: "promoted", At: Moment{Revision: 100}, Copies: map[uint32][]*atollpb.CopyReport{}}
 		for group, held := range c.copies {
 			promotion.Copies[group] = []*atollpb.CopyReport{held.Report(1, 0)}
 		}
@@ -79,7 +79,7 @@ func TestEarlyDropOfChildKeepsTheSplit(t *testing.T) {
 		{Id: 3, Parent: 1, FirstSlot: 100, LastSlot: hashslot.Count - 1, Placement: moved},
 	}}
 	view := &atollpb.ViewFrame{Cluster: &atollpb.ClusterInfo{MetadataHistoryId: "h"}, Namespaces: []*atollpb.Namespace{n}}
-	rollbacks := AfterPromotion(view, Promotion{HistoryID: "promoted", Copies: map[uint32][]*atollpb.CopyReport{2: nil, 1: {
+	rollbacks := AfterPromotion(view, Promotion{LineageID: "promoted", Copies: map[uint32][]*atollpb.CopyReport{2: nil, 1: {
 		Copy{SealedBy: 5, History: "h"}.Report(1, 0),
 		Copy{Move: 5, History: "h"}.Report(2, 0),
 		Copy{Phase: Dropped, Move: 9, History: "h"}.Report(3, 0),
@@ -89,13 +89,13 @@ func TestEarlyDropOfChildKeepsTheSplit(t *testing.T) {
 	}
 }
 
-func TestRestoreAfterPromotionChangesHistory(t *testing.T) {
+func TestRestoreAfterPromotionChangesLineage(t *testing.T) {
 	cluster := &atollpb.ClusterInfo{MetadataHistoryId: "first"}
-	AfterPromotion(&atollpb.ViewFrame{Cluster: cluster}, Promotion{HistoryID: "promoted"})
+	AfterPromotion(&atollpb.ViewFrame{Cluster: cluster}, Promotion{LineageID: "promoted"})
 	for id, want := range map[string]string{"promoted": "first", "restored": "restored"} {
 		cluster.MetadataHistoryId = id
-		if got := History(cluster); got != want {
-			t.Errorf("copies name the history %s as %s", id, got)
+		if got := LineageID(cluster); got != want {
+			t.Errorf("copies name the lineage %s as %s", id, got)
 		}
 	}
 }

@@ -97,7 +97,7 @@ func (w *regionWorld) run() string {
 
 // promote continues with the standbys' stores, and with any metadata that is as new as they are. The former region takes a full sync.
 func (w *regionWorld) promote() string {
-	promotion := Promotion{HistoryID: fmt.Sprint("promoted at ", len(w.views)), At: w.moment(), Copies: map[uint32][]*atollpb.CopyReport{}}
+	promotion := Promotion{LineageID: fmt.Sprint("promoted at ", len(w.views)), At: w.moment(), Copies: map[uint32][]*atollpb.CopyReport{}}
 	required := w.acked
 	var oldest uint64
 	for i, g := range w.groups {
@@ -116,10 +116,10 @@ func (w *regionWorld) promote() string {
 	for _, rollback := range AfterPromotion(view, promotion) {
 		w.kinds[rollback.Kind]++
 	}
-	w.cluster.MetadataHistoryId = promotion.HistoryID
+	w.cluster.MetadataHistoryId = promotion.LineageID
 	w.decide(func(v *splitView) {
 		v.Namespace = view.Namespaces[0]
-		v.history = History(w.cluster)
+		v.lineageID = LineageID(w.cluster)
 		for g := range splitGroups {
 			v.epochs[g+1] = v.revision
 		}
@@ -186,7 +186,7 @@ func TestSimulatePromotions(t *testing.T) {
 	kinds := map[RollbackKind]int{}
 	for i := range n {
 		w := &regionWorld{splitWorld: newSplitWorld(rand.New(rand.NewPCG(seed, uint64(i)))), kinds: kinds}
-		w.cluster = &atollpb.ClusterInfo{MetadataHistoryId: w.now().history}
+		w.cluster = &atollpb.ClusterInfo{MetadataHistoryId: w.now().lineageID}
 		w.hasStandby = true
 		if why := w.simulate(); why != "" {
 			t.Fatalf("%s, after %d schedules:\n%v", why, i+1, w.now().Namespace)

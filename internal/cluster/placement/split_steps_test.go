@@ -51,7 +51,7 @@ func (w *splitWorld) steps() []splitStep {
 		{"everything is cancelled", fault, func(*splitGroup) { w.decide(w.cancelAll) }},
 		{"restarts in its epoch", fault, func(g *splitGroup) { clear(g.receiving) }},
 		{"fails over and loses its tail", fault, w.failover},
-		{"is forced to promote a replica that lacks the pending children", fault, w.force},
+		{"forces a failover to a replica that lacks the pending children", fault, w.force},
 		{"the metadata is restored", []int{0, 0, 0, 1}, func(*splitGroup) { w.restore() }},
 	}
 }
@@ -85,14 +85,14 @@ func (w *splitWorld) cancelAll(v *splitView) {
 }
 
 func (w *splitWorld) send(g *splitGroup, s Shard, move uint64, dropped bool) {
-	a := shardAsk{ask{move, Caller{g.id, g.view.epochs[g.id]}, g.view.history}, s.ID, dropped}
+	a := shardAsk{ask{move, Caller{g.id, g.view.epochs[g.id]}, g.view.lineageID}, s.ID, dropped}
 	w.asks = append(slices.DeleteFunc(w.asks, func(other shardAsk) bool { return other == a }), a)
 }
 
 // deliver applies a request as raftfsm.ChangeMove does.
 func (w *splitWorld) deliver(a shardAsk) {
 	switch s, known := FindShard(w.now().Namespace, a.shard); {
-	case !known || a.history != w.now().history || a.by.Epoch != w.now().epochs[a.by.Group]:
+	case !known || a.lineageID != w.now().lineageID || a.by.Epoch != w.now().epochs[a.by.Group]:
 	case a.dropped:
 		w.change(s, Unlist(s.Placement, a.by.Group, a.move), nil)
 	default:
@@ -232,13 +232,13 @@ func (w *splitWorld) force(g *splitGroup) {
 	w.failover(g)
 }
 
-// restore replaces the metadata with an older record under a new history.
+// restore replaces the metadata with an older record under a new lineage.
 func (w *splitWorld) restore() {
 	if w.restored() || len(w.ends) == 0 {
 		return
 	}
 	w.decide(func(v *splitView) {
-		v.Namespace, v.history = proto.CloneOf(w.views[w.IntN(len(w.views))].Namespace), "restored"
+		v.Namespace, v.lineageID = proto.CloneOf(w.views[w.IntN(len(w.views))].Namespace), "restored"
 		w.cancelAll(v)
 	})
 }

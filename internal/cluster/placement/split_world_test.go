@@ -37,14 +37,14 @@ func (ws writes) within(r hashslot.Range) (kept writes) {
 // splitView is the metadata at one revision.
 type splitView struct {
 	*atollpb.Namespace
-	active   []Shard
-	revision uint64
-	history  string
-	epochs   [splitGroups + 1]uint64 // by group id
+	active    []Shard
+	revision  uint64
+	lineageID string
+	epochs    [splitGroups + 1]uint64 // by group id
 }
 
 func (v *splitView) admission(group uint32, s Shard) Admission {
-	return Admission{Group: group, Revision: v.revision, History: v.history, Placement: s.Placement, Origin: s.Origin()}
+	return Admission{Group: group, Revision: v.revision, History: v.lineageID, Placement: s.Placement, Origin: s.Origin()}
 }
 
 type store map[ShardID]rows
@@ -102,7 +102,7 @@ type splitWorld struct {
 func newSplitWorld(random *rand.Rand) *splitWorld {
 	w := &splitWorld{Rand: random, acked: 1<<parts - 1, written: parts, lastID: 1, ends: map[stream]writes{}, arrivals: map[stream]bool{}}
 	n := &atollpb.Namespace{Id: 1}
-	w.views = []*splitView{{Namespace: n, active: ActiveShards(n), history: "first"}}
+	w.views = []*splitView{{Namespace: n, active: ActiveShards(n), lineageID: "first"}}
 	for g := range splitGroups {
 		w.groups = append(w.groups, &splitGroup{id: groupID(g), view: w.now(), primary: store{}, replicated: store{}, receiving: map[ShardID]uint64{}})
 	}
@@ -113,7 +113,7 @@ func newSplitWorld(random *rand.Rand) *splitWorld {
 
 func (w *splitWorld) now() *splitView { return w.views[len(w.views)-1] }
 func (w *splitWorld) moment() Moment  { return Moment{Revision: uint64(len(w.views))} }
-func (w *splitWorld) restored() bool  { return w.now().history != "first" }
+func (w *splitWorld) restored() bool  { return w.now().lineageID != "first" }
 
 // decide commits one Raft command.
 func (w *splitWorld) decide(change func(*splitView)) {
@@ -216,7 +216,7 @@ func (w *splitWorld) found(s Shard) (found []Found) {
 		if c := g.primary[s.ID].Copy; Stray(w.now().admission(g.id, s), c) {
 			found = append(found, Found{Location{s.ID, s.Slots, g.id}, c})
 		} else if g.id == s.Owner() {
-			found = append(found, Found{Location{s.ID, s.Slots, g.id}, Copy{Move: c.Move, History: w.now().history}})
+			found = append(found, Found{Location{s.ID, s.Slots, g.id}, Copy{Move: c.Move, History: w.now().lineageID}})
 		}
 		for _, id := range slices.Sorted(maps.Keys(g.primary)) {
 			c := g.primary[id].Copy
@@ -232,7 +232,7 @@ func (w *splitWorld) found(s Shard) (found []Found) {
 func (w *splitWorld) assignAll() string {
 	for _, s := range w.now().active {
 		found := w.found(s)
-		keep, certain := NewestCover(Candidates(s, found, w.now().history))
+		keep, certain := NewestCover(Candidates(s, found, w.now().lineageID))
 		var kept writes
 		var discard []Location
 		for _, f := range found {
@@ -255,7 +255,7 @@ func (w *splitWorld) assignAll() string {
 			AssignOrphans(v.Namespace, s, keep, discard, false, 0, w.moment())
 		})
 	}
-	for _, s := range AllShards(w.now().Namespace) { // A retired shard's listing doesn't cover a copy of the earlier history.
+	for _, s := range AllShards(w.now().Namespace) { // A retired shard's listing doesn't cover a copy of the earlier lineage.
 		if s.Placement.GetState() == Retired {
 			w.change(s, Discard(s.Placement, []uint32{1, 2, 3}, 0, w.moment()), nil)
 		}

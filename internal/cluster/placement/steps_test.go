@@ -55,7 +55,7 @@ func allSteps(replicas bool) []step {
 		add("opens after the lease has ended", func(w *world, g int) { w.groups[g].leased = false })
 		add("fails over and keeps its tail", func(w *world, g int) { w.failover(g, w.groups[g].primary.rows, &w.left.failovers) })
 		add("fails over and loses its tail", func(w *world, g int) { w.failover(g, w.groups[g].replicated, &w.left.failovers) })
-		add("is forced to promote its replica", (*world).force)
+		add("forces its replica to be primary", (*world).force)
 		if replicas {
 			add("has a replica that learns the next view", func(w *world, g int) { w.learn(&w.groups[g].replica) })
 			add("has a replica that applies the log", (*world).apply)
@@ -162,11 +162,11 @@ func (w *world) reseal(g int) {
 	if c, ok := Reseal(me.primary.view.admission(g), me.primary.rows.Copy); ok && !me.leased {
 		me.primary.commit(c)
 	}
-	// From now on, restored metadata must not bring the stale copy back. A copy that a forced promotion has revived after
+	// From now on, restored metadata must not bring the stale copy back. A copy that a forced failover has revived after
 	// its drop is no longer listed, so it stays unsealed.
 	p := w.now.placement
 	revived := Owner(p) != groupID(g) && StaleIn(p, groupID(g)) == nil
-	if me.primary.view == w.now && w.now.history == "h1" && p.GetMove() == nil && !me.leased && !revived {
+	if me.primary.view == w.now && w.now.lineageID == "h1" && p.GetMove() == nil && !me.leased && !revived {
 		me.sealLost = false
 	}
 }
@@ -204,7 +204,7 @@ func (w *world) drop(g int) {
 	if c, due := Drop(n.view.admission(g), n.rows.Copy, 0, true); due != nil {
 		n.commit(c)
 		if me.replicated == n.rows {
-			send(&w.drops, ask{due.Move, Caller{groupID(g), n.view.epochs[g]}, n.view.history})
+			send(&w.drops, ask{due.Move, Caller{groupID(g), n.view.epochs[g]}, n.view.lineageID})
 		}
 	}
 }
@@ -239,7 +239,7 @@ func (w *world) failover(g int, r rows, left *int8) bool {
 	return true
 }
 
-// force promotes a replica that may lack acknowledged writes, or even the arrival of the copy.
+// force performs a forced failover to a replica that may lack acknowledged writes, or even the arrival of the copy.
 func (w *world) force(g int) {
 	me := &w.groups[g]
 	if !w.failover(g, me.replica.rows, &w.left.forced) {
@@ -247,7 +247,7 @@ func (w *world) force(g int) {
 	}
 	me.replicated, me.leased, w.accepted = me.replica.rows, false, true
 	switch {
-	case w.now.history != "h1": // The metadata doesn't know which group has served what.
+	case w.now.lineageID != "h1": // The metadata doesn't know which group has served what.
 		w.acked &= me.replica.rows.writes | 1
 	case Owner(w.now.placement) == groupID(g):
 		// The operator gives up what the group has written. That doesn't excuse serving without what a move brought.
@@ -255,7 +255,7 @@ func (w *world) force(g int) {
 	}
 }
 
-// restore replaces the metadata with an older record under a new history.
+// restore replaces the metadata with an older record under a new lineage.
 func (w *world) restore(back uint64) {
 	if w.left.restores == 0 || back >= w.now.revision {
 		return
@@ -263,7 +263,7 @@ func (w *world) restore(back uint64) {
 	w.left.restores--
 	old := w.now.at(w.now.revision - back)
 	f := w.now.facts
-	f.history, f.brought = fmt.Sprint("h", w.now.revision+1), old.brought
+	f.lineageID, f.brought = fmt.Sprint("h", w.now.revision+1), old.brought
 	w.decide(End(old.placement, Cancelled, "", w.moment()), f)
 }
 
@@ -303,7 +303,7 @@ func (w *world) assign(to int) {
 		w.acked = 0
 	}
 	for g := range w.groups {
-		// A command that is still running began before the assignment, so it counts as part of the discarded history.
+		// A command that is still running began before the assignment, so it counts among the discarded writes.
 		w.groups[g].primary.idle, w.groups[g].sealLost = w.now.revision, false
 	}
 	if !serves || to != owner {

@@ -15,7 +15,7 @@ import (
 // writes is a set of client writes. Bit 0 is the data with which the namespace starts.
 type writes uint32
 
-// record is the metadata at one revision. Records are immutable and interned, so equal histories are equal pointers.
+// record is the metadata at one revision. Records are immutable and interned, so equal chains of records are equal pointers.
 type record struct {
 	facts
 	revision  uint64
@@ -25,7 +25,7 @@ type record struct {
 type facts struct {
 	previous  *record
 	encoded   string // the placement
-	history   string
+	lineageID string
 	epochs    [2]uint64
 	suspended bool
 	brought   writes // what had been acknowledged when the owner got the namespace
@@ -40,7 +40,7 @@ func (r *record) at(revision uint64) *record {
 }
 
 func (r *record) admission(g int) Admission {
-	return Admission{Group: groupID(g), Revision: r.revision, History: r.history, Placement: r.placement}
+	return Admission{Group: groupID(g), Revision: r.revision, History: r.lineageID, Placement: r.placement}
 }
 
 func groupID(g int) uint32 { return uint32(g) + 1 }
@@ -70,9 +70,9 @@ type group struct {
 
 // ask is a primary's request to the metadata service.
 type ask struct {
-	move    uint64
-	by      Caller
-	history string
+	move      uint64
+	by        Caller
+	lineageID string
 }
 
 // end is the source's last message of a move.
@@ -96,7 +96,7 @@ type world struct {
 	ends            [2]end
 	switches, drops [2]ask
 
-	accepted bool // An operator has accepted a loss: a forced promotion, or an assignment that couldn't avoid one.
+	accepted bool // An operator has accepted a loss: a forced failover, or an assignment that couldn't avoid one.
 	wrong    string
 }
 
@@ -105,7 +105,7 @@ type interned struct{ byFacts map[facts]*record }
 
 func newWorld(b budget) world {
 	w := world{records: &interned{map[facts]*record{}}, acked: 1, left: b}
-	w.now = &record{revision: 1, facts: facts{history: "h1", epochs: [2]uint64{1, 1}, brought: 1}}
+	w.now = &record{revision: 1, facts: facts{lineageID: "h1", epochs: [2]uint64{1, 1}, brought: 1}}
 	for g := range w.groups {
 		first := rows{writes: writes(1 - g)}
 		w.groups[g] = group{primary: node{rows: first, view: w.now}, replica: node{rows: first, view: w.now}, replicated: first}
@@ -115,7 +115,7 @@ func newWorld(b budget) world {
 
 func (w *world) moment() Moment { return Moment{Revision: w.now.revision + 1} }
 
-// decide commits the next record. f has its history and epochs.
+// decide commits the next record. f has its lineage and epochs.
 func (w *world) decide(p *atollpb.Placement, f facts) {
 	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(p)
 	if err != nil {
@@ -142,7 +142,7 @@ func (w *world) change(p *atollpb.Placement, err error) {
 
 // current reports whether the state machine accepts a request, as raftfsm.ChangeMove does.
 func (w *world) current(a ask) bool {
-	return a.move != 0 && a.history == w.now.history && a.by.Epoch == w.now.epochs[a.by.Group-1]
+	return a.move != 0 && a.lineageID == w.now.lineageID && a.by.Epoch == w.now.epochs[a.by.Group-1]
 }
 
 func send[M comparable](box *[2]M, m M) {
@@ -168,7 +168,7 @@ func (w *world) violation() string {
 	switch {
 	case w.wrong != "":
 		return w.wrong
-	case w.now.history != "h1" && (a.sealLost || b.sealLost):
+	case w.now.lineageID != "h1" && (a.sealLost || b.sealLost):
 		return w.unreported()
 	case a.primary.serves(0) && b.primary.serves(1):
 		return "two groups serve the namespace"
@@ -208,7 +208,7 @@ func (w *world) unreported() string {
 
 // copies returns what the primaries would report on the present record, as control.CopiesOf gathers it.
 func (w *world) copies() map[uint32]Copy {
-	copies := LeftBehind(w.now.placement, w.now.history)
+	copies := LeftBehind(w.now.placement, w.now.lineageID)
 	for g, me := range w.groups {
 		switch a := w.now.admission(g); {
 		case Stray(a, me.primary.rows.Copy):
@@ -230,7 +230,7 @@ func (w *world) unavailable() string {
 		a.Placement = End(a.Placement, Cancelled, "", w.moment())
 	}
 	c, _ := Unseal(a, w.groups[owner].primary.rows.Copy)
-	if Check(a, c) == nil || Stray(a, c) && (w.accepted || w.now.history != "h1") {
+	if Check(a, c) == nil || Stray(a, c) && (w.accepted || w.now.lineageID != "h1") {
 		return ""
 	}
 	return "nobody serves the namespace after the move is given up"

@@ -15,7 +15,7 @@ import (
 // The size of a chart's SVG coordinate system. The stylesheet stretches it to the space that there is.
 const chartWidth, chartHeight = 600, 100
 
-// chart is one measure of a history, ready for an SVG element.
+// chart is one measure of past usage, ready for an SVG element.
 type chart struct {
 	Title      string
 	Known      bool   // The period has at least one value.
@@ -142,19 +142,19 @@ type activityPage struct {
 
 func showActivity(r *request) error {
 	shown := slices.DeleteFunc(measures(), func(m measure) bool { return m.ofCache && r.Namespace.Eviction == "" })
-	history := loadTimeline(r, shown, r.Namespace.CreatedAt, func(ctx context.Context, period string) (adminapi.History, error) {
+	usage := loadTimeline(r, shown, r.Namespace.CreatedAt, func(ctx context.Context, period string) (adminapi.History, error) {
 		return r.api.NamespaceHistory(ctx, r.Name, period)
 	})
 	r.Title, r.Live = "Activity", true
-	render(r, http.StatusOK, "activity", activityPage{History: history, Unused: history.provesIdleHour()})
+	render(r, http.StatusOK, "activity", activityPage{History: usage, Unused: usage.provesIdleHour()})
 	return nil
 }
 
 func showClusterActivity(r *request) error {
-	history := loadTimeline(r, clusterMeasures(), time.Time{}, r.api.ClusterHistory)
+	usage := loadTimeline(r, clusterMeasures(), time.Time{}, r.api.ClusterHistory)
 	r.Title, r.Live = "History", true
-	r.RefreshSlowly = history.Period != history.Periods()[0]
-	render(r, statusOf(history.Err), "cluster-activity", history)
+	r.RefreshSlowly = usage.Period != usage.Periods()[0]
+	render(r, statusOf(usage.Err), "cluster-activity", usage)
 	return nil
 }
 

@@ -49,9 +49,9 @@ func TestChartsOfLoad(t *testing.T) {
 		n.createNamespace("queue")
 		_, err := n.admin.CreateNamespace(t.Context(), adminapi.CreateNamespace{Name: "cache", Eviction: "allkeys-lru", Limits: map[string]adminapi.SetLimit{"keys": {Hard: 9}}})
 		n.must(err)
-		const history = `{"from":"2030-01-02T03:00:00Z","to":"2030-01-02T03:01:00Z","step_ms":60000,
+		const pastUsage = `{"from":"2030-01-02T03:00:00Z","to":"2030-01-02T03:01:00Z","step_ms":60000,
 		"points":[{"at":"2030-01-02T03:00:00Z","commands_per_second":0.03,"evictions_per_second":0.001,` + heavyLoad + `}]}`
-		n.fakeReplies(map[string]string{"/v1/namespaces/queue/history": history, "/v1/namespaces/cache/history": history})
+		n.fakeReplies(map[string]string{"/v1/namespaces/queue/history": pastUsage, "/v1/namespaces/cache/history": pastUsage})
 		b := n.signIn("")
 		b.Get("/namespaces/cache").Want(http.StatusOK, "Commands per second 0.03", "Mean latency 1.5 ms", "p99 latency 9 ms", "Execution time 343 ms/s",
 			"Disk reads 2 KiB/s", "Logged 3 MiB/s", "Evictions per second <0.01")

@@ -81,7 +81,7 @@ func Routes() []Route {
 		change("/balance", "balance-cluster", "overview", balanceCluster),
 		change("/groups/{id}/drain", "drain-group", "overview", drainGroup),
 		change("/groups/{id}/drain/undo", "update-group", "overview", undoDrain),
-		change("/groups/{id}/promote", "promote", "overview", promoteReplica),
+		change("/groups/{id}/promote", "promote", "overview", changePrimary),
 		change("/data-nodes/{id}/drain", "update-node", "overview", drainNode),
 		change("/data-nodes/{id}/drain/undo", "update-node", "overview", undoNodeDrain),
 

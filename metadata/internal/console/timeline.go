@@ -25,7 +25,7 @@ type period struct {
 	Start, Middle string // The labels of the time axis.
 }
 
-// timeline is the charts of one history, with the gaps and marks that they share.
+// timeline is the charts of one period of past usage, with the gaps and marks that they share.
 type timeline struct {
 	section[adminapi.History]
 	Period period

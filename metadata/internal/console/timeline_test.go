@@ -10,7 +10,7 @@ import (
 func TestGapsAndMarks(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		n := newNode(t)
-		const history = `{"from":"2130-01-02T03:00:00Z","to":"2130-01-02T03:03:20Z","step_ms":60000,"points":[%s],"warnings":["a file is <damaged>"],"marks":[
+		const pastUsage = `{"from":"2130-01-02T03:00:00Z","to":"2130-01-02T03:03:20Z","step_ms":60000,"points":[%s],"warnings":["a file is <damaged>"],"marks":[
 		{"at":"2130-01-02T03:01:40Z","kind":"failover","group":1,"from_node":"a","to_node":"b"},
 		{"at":"2130-01-02T03:02:00Z","kind":"move","namespace":"<b>","group":1,"to_group":2}]}`
 		const points = `{"at":"2130-01-02T03:01:00Z","covered_ms":59000},{"at":"2130-01-02T03:02:00Z","covered_ms":%d}`
@@ -22,7 +22,7 @@ func TestGapsAndMarks(t *testing.T) {
 		replies := map[string]string{}
 		for name, c := range cases {
 			n.createNamespace(name)
-			replies["/v1/namespaces/"+name+"/history"] = fmt.Sprintf(history, c.points)
+			replies["/v1/namespaces/"+name+"/history"] = fmt.Sprintf(pastUsage, c.points)
 		}
 		n.fakeReplies(replies)
 		b := n.signIn("")

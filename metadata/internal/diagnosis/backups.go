@@ -64,7 +64,7 @@ func (f *finder) checkGroupBackups(about subject.Ref, plan *atollpb.BackupSchedu
 }
 
 // addTakenOver reports a destination that a promoted region has marked. The way on is a new one: the other region's epochs supersede this
-// cluster's there, and restores could not tell the two histories apart.
+// cluster's there, and restores could not tell the two regions' logs apart.
 func (f *finder) addTakenOver(about subject.Ref, destination string) {
 	next := drill.NextDestination(destination)
 	f.addProblem(backupFailing, about,

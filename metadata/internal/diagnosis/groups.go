@@ -85,7 +85,7 @@ func (f *finder) checkPrimary(about subject.Ref, g *atollpb.Group) bool {
 			fmt.Sprintf("has stopped: node %s has committed writes that the primary, node %s, lacks, as after a rollback of the other nodes' disks", g.Record.Witness, g.Primary),
 			fmt.Sprintf("to continue with those writes, run atoll group promote %d %s --accept-loss; to continue without them, name node %s instead. "+
 				"The other side's data is kept in a save", g.Id, g.Record.Witness, g.Primary))
-	case f.Groups[g.Id].GetForcible() == g.Primary && !feature.OlderDisks.EnabledAt(f.State.Format()): // The primary can't be promoted yet.
+	case f.Groups[g.Id].GetForcible() == g.Primary && !feature.OlderDisks.EnabledAt(f.State.Format()): // A forced failover can't name the primary yet.
 		f.addProblem(noPrimary, about, "has no primary that answers: "+f.Groups[g.Id].Stuck, "start these nodes; to continue without them, remove them with atoll node remove")
 	case f.Groups[g.Id].GetForcible() != "" || f.Groups[g.Id].GetStuck() != "":
 		f.addProblem(noPrimary, about, "has no primary that answers: "+f.Groups[g.Id].Stuck, f.adviseStuckGroup(g, record))

@@ -43,7 +43,7 @@ func (c twoGroups) failMove() {
 	c.apply(&raftfsm.AbortMove{MoveRef: raftfsm.MoveRefOf(c.State.Namespace(c.acme)), Final: true, Reason: "group 2 is full"})
 }
 
-// stray makes a primary report a copy of acme from an earlier history of the metadata.
+// stray makes a primary report a copy of acme from an earlier lineage of the metadata.
 func (c twoGroups) stray(r *control.Report, phase placement.Phase, move, sealedBy uint64) {
 	r.StrayCopies = []*atollpb.CopyReport{{NamespaceId: c.acme, Phase: uint32(phase), Move: move, SealedBy: sealedBy, History: "old"}}
 }

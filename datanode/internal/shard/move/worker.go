@@ -99,7 +99,7 @@ func (w *Worker) primaryState(v *tenant.View) primary {
 
 // placementOf returns what the view says about a shard. ok is false if the shard is unknown or deleted.
 func (p primary) placementOf(id placement.ShardID) (a placement.Admission, ok bool) {
-	a = placement.Admission{Group: p.group, Revision: p.view.Revision(), History: placement.History(p.view.Cluster())}
+	a = placement.Admission{Group: p.group, Revision: p.view.Revision(), History: placement.LineageID(p.view.Cluster())}
 	shard, ns := p.view.Shard(id)
 	if ns == nil || ns.Deleted() {
 		return a, false

@@ -101,8 +101,8 @@ func (s *clientStream) receive(m any) error {
 		return nil
 	}
 	s.checked = own
-	// The watch itself delivers a later history, which makes the claim in its header obsolete.
-	if adoptsHistory(s.method) && own.GetHistoryId() != s.peer.GetHistoryId() {
+	// The watch itself delivers a later lineage, which makes the claim in its header obsolete.
+	if adoptsLineage(s.method) && own.GetHistoryId() != s.peer.GetHistoryId() {
 		return nil
 	}
 	return s.gate.checkAnswer(s.method, s.peer)

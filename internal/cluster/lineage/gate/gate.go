@@ -1,4 +1,4 @@
-// Package gate keeps nodes with different branches or histories of the metadata from working together.
+// Package gate keeps nodes with different branches or lineages of the metadata from working together.
 //
 // Each gRPC call carries the caller's claim (see package lineage), and its answer the callee's. Both ends compare them,
 // and a stream compares them again whenever either is known to have changed. A refusal has the code Unavailable, so that
@@ -53,7 +53,7 @@ func (g *Gate) admit(ctx context.Context, method string, peer *lineage.Claim) er
 	case lineage.Ahead, lineage.FarAhead:
 		return g.admitAhead(ctx, peer, relation)
 	case lineage.Superseded:
-		if adoptsHistory(method) {
+		if adoptsLineage(method) {
 			return nil
 		}
 		return g.refusal(peer, relation)
@@ -117,8 +117,8 @@ func crossesBranches(method string) bool {
 	return false
 }
 
-// adoptsHistory reports whether a data node needs a method in order to leave a superseded history.
-func adoptsHistory(method string) bool {
+// adoptsLineage reports whether a data node needs a method in order to leave a superseded lineage.
+func adoptsLineage(method string) bool {
 	switch method {
 	case atollpb.Metadata_Watch_FullMethodName, atollpb.Metadata_Join_FullMethodName, atollpb.MetadataFailback_ReportBranch_FullMethodName:
 		return true

@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// revisionMargin is left between the highest known revision and the new history, for Raft entries that changed nothing.
+// revisionMargin is left between the highest known revision and the new lineage, for Raft entries that changed nothing.
 const revisionMargin = 10_000
 
 // retainDays is how long a namespace of a losing branch can be undeleted.
@@ -28,7 +28,7 @@ type plan struct {
 	losers     []*holding // The heads of the other branches.
 
 	view      *atollpb.ViewFrame // The winner's records, as they will be installed.
-	revision  uint64             // At which the new history begins.
+	revision  uint64             // At which the new lineage begins.
 	lastID    uint64             // The last id that a shard was given. Those between it and revision are unused.
 	issuedMax uint64             // No branch has issued a higher id.
 	revoke    []string

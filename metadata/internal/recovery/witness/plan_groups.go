@@ -129,7 +129,7 @@ func (p *plan) isOnWinningBranch(node *holding) bool {
 // settleGroup decides whose data a group continues with.
 //
 // Both branches may have used the same epochs, so logs of different branches can't be compared. If any member may have such a log,
-// one member is made the primary by force. The others then keep what only they have, as after any forced promotion, and serve
+// one member is made the primary by force. The others then keep what only they have, as after any forced failover, and serve
 // nothing until they have its data.
 func (p *plan) settleGroup(g *atollpb.Group) error {
 	m := p.classify(g)
@@ -181,7 +181,7 @@ func (p *plan) settleGroup(g *atollpb.Group) error {
 // choosePrimary returns the candidate with the group's committed writes, and reports if there may be none.
 func (p *plan) choosePrimary(g *atollpb.Group, candidates []*holding) *holding {
 	for _, node := range candidates {
-		if node.id == g.Record.GetWitness() { // The forced promotion ends the halt that protects this node's writes.
+		if node.id == g.Record.GetWitness() { // The forced failover ends the halt that protects this node's writes.
 			p.lossf("group %d had stopped for the writes of node %s, and continues without those that node %s took instead", g.Id, node.id, g.Primary)
 			return node
 		}

@@ -23,7 +23,7 @@ import (
 
 const (
 	recoverTimeout = 80 * time.Second
-	adoptTimeout   = 30 * time.Second // For the nodes to receive the new history.
+	adoptTimeout   = 30 * time.Second // For the nodes to receive the new lineage.
 	adoptPollEvery = 100 * time.Millisecond
 	// graceMin is how long deleted namespaces can be undeleted after a recovery, as after a restore.
 	graceMin = 24 * time.Hour
@@ -169,7 +169,7 @@ func (s *Service) install(ctx context.Context, p *plan, r *atollpb.RecoverReques
 	return nil
 }
 
-// awaitAdoption waits until the remaining nodes that have answered the survey have the new history. It returns those that don't.
+// awaitAdoption waits until the remaining nodes that have answered the survey have the new lineage. It returns those that don't.
 func (s *Service) awaitAdoption(ctx context.Context, p *plan) []address {
 	ctx, cancel := context.WithTimeout(ctx, adoptTimeout)
 	defer cancel()

@@ -1,7 +1,7 @@
 // Package witness finds the nodes that have metadata which the service has lost, and recovers from them.
 //
 // Such a node is a witness. The gate refuses its calls, so it keeps its state. The service records it in Raft, and refuses
-// changes from then on. A recovery asks every node for its claim, continues one branch in a new history, and reports what only
+// changes from then on. A recovery asks every node for its claim, continues one branch in a new lineage, and reports what only
 // the others had.
 package witness
 

@@ -29,8 +29,8 @@ const (
 type plan struct {
 	found     *survey
 	view      *atollpb.ViewFrame // The records, as they will be installed.
-	historyID string
-	revision  uint64 // At which the new history begins.
+	lineageID string
+	revision  uint64 // At which the new lineage begins.
 	now       time.Time
 
 	groups        []*atollpb.PromotedGroup
@@ -56,7 +56,7 @@ func newPlan(found *survey, now time.Time) (*plan, error) {
 		return nil, err
 	}
 	p := &plan{
-		found: found, view: proto.CloneOf(found.view), historyID: strings.ToLower(rand.Text()), revision: found.firstRevision(), now: now,
+		found: found, view: proto.CloneOf(found.view), lineageID: strings.ToLower(rand.Text()), revision: found.firstRevision(), now: now,
 		copies: map[uint32][]*atollpb.CopyReport{},
 	}
 	p.activateRegion()
@@ -78,7 +78,7 @@ func newPlan(found *survey, now time.Time) (*plan, error) {
 	return p, nil
 }
 
-// firstRevision returns the revision at which the new history begins.
+// firstRevision returns the revision at which the new lineage begins.
 func (s *survey) firstRevision() uint64 {
 	highest := max(s.attempt.Highest, s.view.Revision)
 	regions := []string{s.region}
@@ -170,7 +170,7 @@ func (p *plan) reportWitnesses() {
 // settleShards makes the placements agree with the logs that the groups continue with.
 func (p *plan) settleShards() {
 	at := placement.Moment{Revision: p.revision, TimeMs: p.now.UnixMilli()}
-	for _, rollback := range placement.AfterPromotion(p.view, placement.Promotion{HistoryID: p.historyID, At: at, Copies: p.copies}) {
+	for _, rollback := range placement.AfterPromotion(p.view, placement.Promotion{LineageID: p.lineageID, At: at, Copies: p.copies}) {
 		// When a split is undone, the children that had arrived lose writes from before the time that is reported for their groups.
 		if rollback.Kind == placement.SplitUndone || rollback.Kind == placement.NoCopy {
 			p.lossf("%v", rollback)
@@ -186,12 +186,12 @@ func (p *plan) lines() []string {
 	return slices.Concat([]string{first}, p.losses, p.notes)
 }
 
-// state returns the first state of the new history. It must be called only once, because the state takes over the plan's records.
+// state returns the first state of the new lineage. It must be called only once, because the state takes over the plan's records.
 func (p *plan) state(r Request) *raftfsm.State {
 	salvaged := p.found.attempt.State
 	fork, _ := lineage.ForkRevision(p.found.claim(), salvaged.Claim())
 	return salvaged.Recover(raftfsm.Recovery{
-		View: p.view, ForkRevision: fork, Revision: p.revision, HistoryID: p.historyID, Promotion: true, KeepsRegion: r.recovery,
+		View: p.view, ForkRevision: fork, Revision: p.revision, HistoryID: p.lineageID, Promotion: true, KeepsRegion: r.recovery,
 		GraceUntilMs: p.now.Add(graceMin).UnixMilli(), TimeMs: p.now.UnixMilli(), Actor: r.Actor, Source: r.Source, Notes: p.lines(),
 	})
 }

@@ -8,7 +8,7 @@
 //  2. It fences a majority of the region's metadata nodes (package succession).
 //  3. It fences the region's data nodes that answer. They confirm no more metadata, and their logs stop growing.
 //  4. It asks the nodes again, and plans from the newest metadata and from each group's most current log.
-//  5. The metadata nodes agree on the planned state, which begins a new history. That history ends the data nodes' fences.
+//  5. The metadata nodes agree on the planned state, which begins a new lineage. That lineage ends the data nodes' fences.
 //  6. It waits until the groups take writes.
 //
 // A failure before step 5 lifts the fences. After a crash they stay until the command is repeated. If step 5 had begun, the repetition
@@ -124,7 +124,7 @@ func (c *Coordinator) run(ctx context.Context, r Request, check func(*survey) er
 		return reportDryRun(trial, found), found, nil
 	}
 	c.Log.Info("region promotion: surveyed the nodes", "region", r.Region, "actor", r.Actor)
-	if err := c.beginHistory(ctx, r, found); err != nil {
+	if err := c.beginLineage(ctx, r, found); err != nil {
 		return none, nil, err
 	}
 	out := c.awaitGroups(ctx, found.dataNodes())
@@ -145,8 +145,8 @@ func checkRequest(local *raftfsm.State, own string, r adminapi.PromoteRegion) er
 	return nil
 }
 
-// beginHistory takes steps 2 to 5.
-func (c *Coordinator) beginHistory(ctx context.Context, r Request, found *survey) error {
+// beginLineage takes steps 2 to 5.
+func (c *Coordinator) beginLineage(ctx context.Context, r Request, found *survey) error {
 	refusal := found.refusal()
 	if refusal != "" && !found.hasFences() {
 		return refusef("%s", refusal)

@@ -139,7 +139,7 @@ func progress(state *raftfsm.State, nodes []*node, reports []control.Report) (ou
 	return out, settled
 }
 
-// awaitGroups waits until the groups take writes, as far as they can. Its calls also tell the data nodes of the new history.
+// awaitGroups waits until the groups take writes, as far as they can. Its calls also tell the data nodes of the new lineage.
 func (c *Coordinator) awaitGroups(ctx context.Context, nodes []*node) adminapi.RegionPromotion {
 	waiting, cancel := context.WithTimeout(ctx, c.TimeoutScale.Scale(groupsTimeout))
 	defer cancel()

@@ -18,7 +18,7 @@ const lagMax = 5 * time.Second
 type observedGroup struct {
 	id          uint32
 	record      group.Record // Zero if the group has none.
-	promotion   *atollpb.Promotion
+	switchover  *atollpb.Promotion
 	destination string
 	nodes       []group.Node // Those in the destination.
 	leaderView  *control.GroupState

@@ -52,7 +52,7 @@ func (o Observer) observeGroups(ctx context.Context, state *raftfsm.State, desti
 		}
 		record, _ := group.RecordOf(g)
 		nodes := slices.DeleteFunc(slices.Clone(record.Nodes), isElsewhere)
-		groups = append(groups, observedGroup{id: g.Id, record: record, promotion: g.Promotion, destination: destination, nodes: nodes, reports: reports})
+		groups = append(groups, observedGroup{id: g.Id, record: record, switchover: g.Promotion, destination: destination, nodes: nodes, reports: reports})
 	}
 	errs := make([]error, len(groups))
 	var calls sync.WaitGroup // The leader may be in another region.

@@ -61,7 +61,7 @@ func (p *plan) planSwitchovers(groups []observedGroup) (moving []string) {
 		if g.hasSwitched() {
 			p.SwitchedGroups++
 		}
-		if g.hasSwitched() && g.promotion == nil {
+		if g.hasSwitched() && g.switchover == nil {
 			continue
 		}
 		text := fmt.Sprintf("group %d is changing its primary", g.id)
@@ -69,7 +69,7 @@ func (p *plan) planSwitchovers(groups []observedGroup) (moving []string) {
 			text += fmt.Sprintf(" (at the last attempt, %s)", failure)
 		}
 		moving = append(moving, text)
-		if g.promotion == nil && g.obstacle() == "" {
+		if g.switchover == nil && g.obstacle() == "" {
 			p.switchovers = append(p.switchovers, switchover{g.id, g.successors()})
 		}
 	}

@@ -179,7 +179,7 @@ func (a *Attempt) fetchPending(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// No node could begin a history that another region's promotion has superseded.
+	// No node could begin a lineage that another region's promotion has superseded.
 	if !lineage.Promoted(a.service.node.Successor(), state.Claim()) {
 		a.Pending = state
 	}

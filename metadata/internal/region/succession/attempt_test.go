@@ -19,7 +19,7 @@ func TestLaterTermWins(t *testing.T) {
 	}
 }
 
-func TestRecoveredHistoryWinsOverLaterTerm(t *testing.T) {
+func TestRecoveredLineageWinsOverLaterTerm(t *testing.T) {
 	first := &atollpb.Segment{Id: 1}
 	recovery := &atollpb.Segment{Id: 2, AfterRevision: 40, FirstRevision: 100, Cause: lineage.Recovery}
 	abandoned := &atollpb.SuccessionVote{LastTerm: 9, LastIndex: 50, Claim: &lineage.Claim{

@@ -1,7 +1,7 @@
 // Package succession moves the metadata nodes to the Raft log that a region's promotion begins.
 //
 // The metadata nodes of that region first agree on the log's first state (see Attempt, and package fence). Until a majority has stored that
-// state, no claim names it. So a node that meets a claim of a promoted history knows that the promotion has taken effect.
+// state, no claim names it. So a node that meets a claim of a promoted lineage knows that the promotion has taken effect.
 //
 // From there on all nodes do the same, whether they are the coordinator, its peers, or nodes of another region that return months later.
 // A node that meets such a claim stops at once, and stores that fact. It then starts in the new log: from the state that it has accepted, or
@@ -37,7 +37,7 @@ type Service struct {
 	log   *slog.Logger
 
 	wake      chan struct{}
-	newest    atomic.Pointer[lineage.Claim] // The newest claim of the successor's history, whose metadata nodes may have changed.
+	newest    atomic.Pointer[lineage.Claim] // The newest claim of the successor's lineage, whose metadata nodes may have changed.
 	preparing sync.Mutex                    // Keeps two attempts of this node from choosing the same ballot.
 }
 
@@ -73,7 +73,7 @@ func (s *Service) believes(peer *lineage.Claim) bool {
 	return peer.Voter || failback.IsPlausible(s.node.Committed().Cluster(), peer)
 }
 
-// RelayedClaim returns the claim that a superseded node shows in place of its own, and otherwise nil. It names the promoted history, so that
+// RelayedClaim returns the claim that a superseded node shows in place of its own, and otherwise nil. It names the promoted lineage, so that
 // the rest of the old region stops too, even if none of its metadata nodes can reach the new one.
 func (s *Service) RelayedClaim() *lineage.Claim {
 	claim := vouchedFor(s.node.Successor())

@@ -13,7 +13,7 @@ import (
 var (
 	// ErrUnused means that the name stood for no namespace at that time.
 	ErrUnused = errors.New("no namespace had the name")
-	// ErrForgotten means that the history doesn't reach back to that time.
+	// ErrForgotten means that the past names don't reach back to that time.
 	ErrForgotten = errors.New("the history of names doesn't reach back to that time")
 )
 
@@ -21,7 +21,7 @@ var (
 type Moment struct {
 	state   *raftfsm.State
 	atMs    int64
-	history []*raftfsm.NameChange
+	changes []*raftfsm.NameChange
 }
 
 // At returns the Moment of a time in Unix milliseconds. A change at exactly that time has happened.
@@ -34,11 +34,11 @@ func (m Moment) Resolve(name string) (uint64, error) {
 	if present != nil && present.ModifiedMs <= m.atMs {
 		return present.Id, nil
 	}
-	if len(m.history) == 0 || m.atMs < m.history[0].AtMs {
+	if len(m.changes) == 0 || m.atMs < m.changes[0].AtMs {
 		return 0, ErrForgotten
 	}
 	var later []*raftfsm.NameChange
-	for _, change := range m.history {
+	for _, change := range m.changes {
 		if change.AtMs > m.atMs && concerns(change, name) {
 			later = append(later, change)
 		}
@@ -67,7 +67,7 @@ func (m Moment) Existed(id uint64) bool {
 		return false
 	}
 	var first, last *raftfsm.NameChange
-	for _, change := range m.history {
+	for _, change := range m.changes {
 		if change.NamespaceID != id {
 			continue
 		}
@@ -85,12 +85,12 @@ func (m Moment) Existed(id uint64) bool {
 	return last.After != "" || last.AtMs > m.atMs
 }
 
-// Record returns a namespace's record or, after a purge, what the history has of it. It returns nil if there is neither.
+// Record returns a namespace's record or, after a purge, what the past names have of it. It returns nil if there is neither.
 func (m Moment) Record(id uint64) *atollpb.Namespace {
 	if n := m.state.Namespace(id); n != nil {
 		return n
 	}
-	for _, change := range slices.Backward(m.history) {
+	for _, change := range slices.Backward(m.changes) {
 		if change.NamespaceID == id {
 			return change.Record
 		}
@@ -105,7 +105,7 @@ func (m Moment) Holders(name string) (ids []uint64) {
 			ids = append(ids, n.Id)
 		}
 	}
-	for _, change := range m.history {
+	for _, change := range m.changes {
 		if concerns(change, name) {
 			ids = append(ids, change.NamespaceID)
 		}

@@ -105,8 +105,8 @@ func TestResolveAsThePastState(t *testing.T) {
 	})
 }
 
-// Other changes displace the history only before an upgrade, and what is forgotten is not guessed.
-func TestHistoryOutlastsTheAuditLog(t *testing.T) {
+// Other changes displace the past names only before an upgrade, and what is forgotten is not guessed.
+func TestPastNamesOutlastTheAuditLog(t *testing.T) {
 	sizetest.LongOnly(t)
 	for _, upgrade := range []bool{false, true} {
 		w := newWorld(t, 4)
@@ -136,8 +136,8 @@ func TestHistoryOutlastsTheAuditLog(t *testing.T) {
 			w.apply(&raftfsm.UpdateNamespace{ID: first, Name: fmt.Sprint("old", i)})
 		}
 		moment := At(w.reloaded(), atMs)
-		if id, err := moment.Resolve("shop"); !errors.Is(err, ErrForgotten) || len(moment.history) != retained {
-			t.Errorf("with %d changes in the history: %d, %v", len(moment.history), id, err)
+		if id, err := moment.Resolve("shop"); !errors.Is(err, ErrForgotten) || len(moment.changes) != retained {
+			t.Errorf("with %d retained changes: %d, %v", len(moment.changes), id, err)
 		}
 	}
 }

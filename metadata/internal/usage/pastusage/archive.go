@@ -27,14 +27,14 @@ const (
 // Archive holds 30 days of frames and marks. Its zero value is empty. It is safe for concurrent use.
 //
 // The leader alone receives reports, but any metadata node may be the next leader, and the former one may never return. Raft would
-// replicate the history, but charts would then fill its log and snapshots, and a damaged chart would stop a node.
+// replicate the past usage, but charts would then fill its log and snapshots, and a damaged chart would stop a node.
 //
 // So each node has an Archive, and regularly fetches from the others what it lacks. They need no agreement, because frames never
 // conflict: a frame is identified by its step and by the process that has recorded it, only that process makes new versions, and the
 // latest version wins. A step in which the leader changed has several frames. They count different reports, so a query adds them up.
 // Frames may therefore arrive in any order and any number of times, and a lost frame is only a gap.
 //
-// Frames are dropped by their number and size, and not by their age, so that a clock that jumps doesn't erase the history.
+// Frames are dropped by their number and size, and not by their age, so that a clock that jumps doesn't erase the past usage.
 type Archive struct {
 	mu sync.Mutex
 	// By the length of the step, and oldest first. The slices and their elements are replaced, but never changed.
@@ -193,7 +193,7 @@ type Recent struct {
 	Points []*atollpb.UsagePoint // Oldest first.
 }
 
-// Points returns a subject's history, oldest first. A step has no point if it was not recorded. Points takes ownership of recent.
+// Points returns a subject's past usage, oldest first. A step has no point if it was not recorded. Points takes ownership of recent.
 func (a *Archive) Points(now time.Time, subject Subject, period Period, recent Recent) (points []*atollpb.UsagePoint) {
 	key := subject.key()
 	fromMs, toMs := now.Add(-period.Span).UnixMilli(), now.UnixMilli()

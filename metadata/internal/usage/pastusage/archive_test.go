@@ -84,7 +84,7 @@ func TestBusiestOfTheWholeStep(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	if got := archived(&a, 20, Subject{Namespace: 1, CreatedMs: 5}, "30d"); got != "[]" {
-		t.Errorf("another namespace with the same id has the history %s", got)
+		t.Errorf("another namespace with the same id has the past usage %s", got)
 	}
 	if n := len(r.open[2].sums); n != TrackedMax {
 		t.Errorf("%d namespaces are tracked", n)

@@ -28,7 +28,7 @@ const (
 	marksFile = "marks"
 	// fileOverheadBytes bounds what a file has besides its frame.
 	fileOverheadBytes = 16
-	// freeBytesMin is the free space below which nothing is stored, so that the history never takes what Raft needs.
+	// freeBytesMin is the free space below which nothing is stored, so that the past usage never takes what Raft needs.
 	freeBytesMin = 2 * ArchiveBytesMax
 	// lossWarningSpan is how long Warnings mentions the files that could not be loaded.
 	lossWarningSpan = 24 * time.Hour

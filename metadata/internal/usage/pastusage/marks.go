@@ -33,8 +33,8 @@ func MarksIn(record *audit.Record) (marks []*atollpb.UsageMark) {
 				continue
 			}
 			mark = &atollpb.UsageMark{Kind: adminapi.MarkFailover, Group: groupID(change.ID), FromNode: change.Before, ToNode: change.After}
-			promoted := audit.FieldChange{Record: "group", ID: change.ID, Field: "promotion.target", Before: change.After}
-			if slices.Contains(record.Changes, promoted) {
+			switchover := audit.FieldChange{Record: "group", ID: change.ID, Field: "promotion.target", Before: change.After}
+			if slices.Contains(record.Changes, switchover) {
 				mark.Kind = adminapi.MarkSwitchover
 			}
 		case switched && strings.HasSuffix(change.Field, "placement.owner"):

@@ -26,7 +26,7 @@ const (
 	// Step is the interval that one point covers, and Span is how far back a Store goes.
 	Step, Span = 30 * time.Second, time.Hour
 	// BytesMax bounds the memory of all namespaces' points. A namespace that is active all the time takes 8 kB. The map
-	// that finds the histories doesn't shrink, so a few MiB more can remain after a burst of very many active namespaces.
+	// that finds the series doesn't shrink, so a few MiB more can remain after a burst of very many active namespaces.
 	BytesMax = 48 << 20
 
 	steps = int32(Span / Step)
@@ -62,7 +62,7 @@ type point struct {
 	size                            Size
 }
 
-// series is the history of one namespace.
+// series is the past usage of one namespace.
 type series struct {
 	id     uint64
 	from   int32   // The first step about which the series knows.
@@ -114,7 +114,7 @@ func (c *coverage) atStep(step int32) uint32 {
 	return c[step%steps].ms
 }
 
-// Store holds the histories. It is not safe for concurrent use.
+// Store holds the series of all active namespaces. It is not safe for concurrent use.
 type Store struct {
 	bytesMax, bytes int
 	byID            map[uint64]*list.Element
@@ -175,7 +175,7 @@ func (h *Store) RecordCoverage(now time.Time, node string, ms uint32) {
 	slot.step, slot.ms = h.step, add(c.atStep(h.step), uint64(ms))
 }
 
-// Lookup reports whether a namespace has a history, and returns its last Placement. If it has, Add ignores a sample's Before.
+// Lookup reports whether a namespace has a series, and returns its last Placement. If it has, Add ignores a sample's Before.
 func (h *Store) Lookup(now time.Time, id uint64) (_ Placement, found bool) {
 	h.advance(now)
 	if e := h.byID[id]; e != nil {
@@ -184,7 +184,7 @@ func (h *Store) Lookup(now time.Time, id uint64) (_ Placement, found bool) {
 	return Placement{}, false
 }
 
-// Add records a sample. If that exceeds the Store's memory, the least recently active namespaces lose their history.
+// Add records a sample. If that exceeds the Store's memory, the least recently active namespaces lose their series.
 func (h *Store) Add(now time.Time, id uint64, in Sample) {
 	h.advance(now)
 	e := h.byID[id]
@@ -263,7 +263,7 @@ type Query struct {
 	Size    *Size     // The current size; nil if it is unknown.
 }
 
-// Points returns a namespace's history, oldest first. A step has no point if nothing is known about it.
+// Points returns a namespace's past usage, oldest first. A step has no point if nothing is known about it.
 func (h *Store) Points(now time.Time, q Query) []*atollpb.UsagePoint {
 	h.advance(now)
 	return h.pointsBetween(q, h.step-steps+1, h.step)

@@ -89,7 +89,7 @@ func TestLatencies(t *testing.T) {
 	}
 }
 
-// A namespace keeps its history when it moves to a group whose nodes have only just begun to report.
+// A namespace keeps its past usage when it moves to a group whose nodes have only just begun to report.
 func TestMoveToANewGroup(t *testing.T) {
 	h := New(BytesMax)
 	h.RecordCoverage(at(0), "former", 30_000)
@@ -143,7 +143,7 @@ func TestMemoryIsBounded(t *testing.T) {
 			}
 		}
 		used := heap() - before
-		t.Logf("%d namespaces for %d steps: %d have a history, in %.1f MiB, %d bytes each", c.namespaces, c.steps, len(h.byID), float64(used)/(1<<20), used/len(h.byID))
+		t.Logf("%d namespaces for %d steps: %d have a series, in %.1f MiB, %d bytes each", c.namespaces, c.steps, len(h.byID), float64(used)/(1<<20), used/len(h.byID))
 		if used > BytesMax {
 			t.Errorf("%d bytes are used", used)
 		}

@@ -2,7 +2,7 @@ package pastusage
 
 import "time"
 
-// Period is a length of time, up to the present, for which the history can be read.
+// Period is a length of time, up to the present, for which the past usage can be read.
 type Period struct {
 	Name       string
 	Span, Step time.Duration

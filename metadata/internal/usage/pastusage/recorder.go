@@ -24,7 +24,7 @@ const (
 type Subject struct {
 	Node      string
 	Namespace uint64
-	// CreatedMs keeps a namespace from inheriting the history of another, if restored metadata gives out an id again.
+	// CreatedMs keeps a namespace from inheriting the past usage of another, if restored metadata gives out an id again.
 	CreatedMs int64
 }
 

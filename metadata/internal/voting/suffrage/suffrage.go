@@ -25,9 +25,9 @@ type Action int
 // The actions.
 const (
 	None Action = iota
-	Promote
+	AddVoter
 	TransferLeadership
-	Demote
+	DemoteVoter
 )
 
 // Next returns the leader's next action, and the server that it applies to.
@@ -48,14 +48,14 @@ func Next(servers []Server) (action Action, id string) {
 		}
 	}
 	if id := first(Server.deservesVote); id != "" {
-		return Promote, id
+		return AddVoter, id
 	}
 	// Without a failed voter, the current ones are a larger share.
 	if id := first(func(s Server) bool { return s.hasSurplusVote() && !s.Current }); id != "" {
-		return Demote, id
+		return DemoteVoter, id
 	}
 	if id := first(Server.hasSurplusVote); id != "" && HasCurrentMajority(servers) {
-		return Demote, id
+		return DemoteVoter, id
 	}
 	return None, ""
 }

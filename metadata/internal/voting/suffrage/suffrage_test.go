@@ -43,7 +43,7 @@ func checkMove(t *testing.T, start []Server) {
 			if action == TransferLeadership {
 				s.Leads = s.ID == id
 			} else if s.ID == id {
-				s.Votes = action == Promote
+				s.Votes = action == AddVoter
 			}
 			if s.Leads && (!s.Votes || !s.Current) {
 				t.Fatalf("from %+v, the leader becomes %+v", start, s)

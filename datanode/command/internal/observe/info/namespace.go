@@ -33,7 +33,7 @@ func (n Namespace) uid() string {
 // may give the id of a namespace that it never learned of to another.
 func (n Namespace) origin() string {
 	cluster := n.View.Cluster()
-	sum := sha256.Sum256(fmt.Appendln(nil, cluster.GetClusterId(), placement.History(cluster), n.ID, n.View.Namespace(n.ID).CreatedMS))
+	sum := sha256.Sum256(fmt.Appendln(nil, cluster.GetClusterId(), placement.LineageID(cluster), n.ID, n.View.Namespace(n.ID).CreatedMS))
 	return hex.EncodeToString(sum[:12])
 }
 

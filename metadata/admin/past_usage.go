@@ -9,41 +9,41 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// PeriodParams selects a period of the usage history.
+// PeriodParams selects a period of the past usage.
 type PeriodParams struct {
 	Period string `query:"period" enum:"1h,24h,7d,30d" doc:"how far back the history goes; 1h is the default. A point covers 30 seconds for 1h, 5 minutes for 24h, and otherwise an hour"`
 }
 
-type namespaceHistoryInput struct {
+type namespacePastUsageInput struct {
 	NamespaceInput
 	PeriodParams
 }
 
-type nodeHistoryInput struct {
+type nodePastUsageInput struct {
 	NodeInput
 	PeriodParams
 }
 
-func (a *api) getUsageHistory(ctx context.Context, in *namespaceHistoryInput) (*reply[adminapi.History], error) {
+func (a *api) getNamespacePastUsage(ctx context.Context, in *namespacePastUsageInput) (*reply[adminapi.History], error) {
 	n, err := namespaceNamed(ctx, in.Name)
 	if err != nil {
 		return nil, err
 	}
-	return a.describeHistory(ctx, &atollpb.UsageQuery{NamespaceId: n.Id, Period: in.Period})
+	return a.describePastUsage(ctx, &atollpb.UsageQuery{NamespaceId: n.Id, Period: in.Period})
 }
 
-func (a *api) getNodeHistory(ctx context.Context, in *nodeHistoryInput) (*reply[adminapi.History], error) {
+func (a *api) getNodePastUsage(ctx context.Context, in *nodePastUsageInput) (*reply[adminapi.History], error) {
 	if callerOf(ctx).state.Node(in.ID) == nil {
 		return nil, newProblem(adminapi.CodeNotFound, "node %q was not found", in.ID)
 	}
-	return a.describeHistory(ctx, &atollpb.UsageQuery{DataNode: in.ID, Period: in.Period})
+	return a.describePastUsage(ctx, &atollpb.UsageQuery{DataNode: in.ID, Period: in.Period})
 }
 
-func (a *api) getClusterHistory(ctx context.Context, in *PeriodParams) (*reply[adminapi.History], error) {
-	return a.describeHistory(ctx, &atollpb.UsageQuery{Period: in.Period})
+func (a *api) getClusterPastUsage(ctx context.Context, in *PeriodParams) (*reply[adminapi.History], error) {
+	return a.describePastUsage(ctx, &atollpb.UsageQuery{Period: in.Period})
 }
 
-func (a *api) describeHistory(ctx context.Context, q *atollpb.UsageQuery) (*reply[adminapi.History], error) {
+func (a *api) describePastUsage(ctx context.Context, q *atollpb.UsageQuery) (*reply[adminapi.History], error) {
 	period, _ := pastusage.PeriodNamed(q.Period) // The schema has checked the name.
 	series := &atollpb.UsageSeries{}
 	var err error
@@ -58,7 +58,7 @@ func (a *api) describeHistory(ctx context.Context, q *atollpb.UsageQuery) (*repl
 	now := timeOf(a.Now().UnixMilli())
 	out := adminapi.History{From: now.Add(-period.Span), To: now, StepMs: period.Step.Milliseconds(), Points: []adminapi.HistoryPoint{}}
 	for _, p := range series.Points {
-		out.Points = append(out.Points, describeHistoryPoint(p))
+		out.Points = append(out.Points, describeUsagePoint(p))
 	}
 	for _, mark := range series.Marks {
 		out.Marks = append(out.Marks, describeMark(ctx, mark))
@@ -83,7 +83,7 @@ func describeMark(ctx context.Context, mark *atollpb.UsageMark) adminapi.History
 	return out
 }
 
-func describeHistoryPoint(p *atollpb.UsagePoint) adminapi.HistoryPoint {
+func describeUsagePoint(p *atollpb.UsagePoint) adminapi.HistoryPoint {
 	counts := p.GetActivity()
 	perSecond := func(n uint64) float64 { return 1000 * float64(n) / float64(max(p.CoveredMs, 1)) }
 	meanNs := float64(p.LatencyMeanNs)
@@ -100,7 +100,7 @@ func describeHistoryPoint(p *atollpb.UsagePoint) adminapi.HistoryPoint {
 	}
 }
 
-func exampleHistory() adminapi.History {
+func examplePastUsage() adminapi.History {
 	to := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	return adminapi.History{From: to.Add(-pastusage.Span), To: to, StepMs: pastusage.Step.Milliseconds(), Points: []adminapi.HistoryPoint{
 		{

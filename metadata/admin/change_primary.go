@@ -17,14 +17,14 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-type promoteInput struct {
+type changePrimaryInput struct {
 	GroupInput
 	ChangeParams
 	TrialParams
 	Body adminapi.Promote
 }
 
-func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.PromoteReply], error) {
+func (a *api) changePrimary(ctx context.Context, in *changePrimaryInput) (*reply[adminapi.PromoteReply], error) {
 	state := callerOf(ctx).state
 	g, err := in.groupOf(state)
 	if err != nil {
@@ -41,7 +41,7 @@ func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.Pr
 		}
 	}
 	if in.DryRun {
-		if err := a.checkPromotion(ctx, target, in.Body.AcceptLoss); err != nil {
+		if err := a.checkPrimaryChange(ctx, target, in.Body.AcceptLoss); err != nil {
 			return nil, err
 		}
 		change := adminapi.Change{Revision: state.Revision(), DryRun: true}
@@ -65,8 +65,8 @@ func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.Pr
 	return &reply[adminapi.PromoteReply]{out}, nil
 }
 
-// checkPromotion makes the checks of the controller and of the state machine, and changes nothing.
-func (a *api) checkPromotion(ctx context.Context, target string, acceptLoss bool) error {
+// checkPrimaryChange makes the checks of the controller and of the state machine, and changes nothing.
+func (a *api) checkPrimaryChange(ctx context.Context, target string, acceptLoss bool) error {
 	if a.PlanPromotion == nil {
 		return newProblem(adminapi.CodePrecondition, "this server has no dry run of a promotion")
 	}
@@ -78,7 +78,7 @@ func (a *api) checkPromotion(ctx context.Context, target string, acceptLoss bool
 	return err
 }
 
-// chooseSuccessor chooses the replica to promote, or validates the replica that the request names. It returns that replica
+// chooseSuccessor chooses the replica to make primary, or validates the replica that the request names. It returns that replica
 // and the number of log entries known to be lost, or an error if the replica should not become primary. It doesn't
 // repeat the checks that the state machine and the controller make.
 func (a *api) chooseSuccessor(ctx context.Context, g *atollpb.Group, in adminapi.Promote) (target string, lost uint64, err error) {
@@ -115,10 +115,10 @@ func (a *api) chooseSuccessor(ctx context.Context, g *atollpb.Group, in adminapi
 	if in.AcceptLoss {
 		lost = c.countMissingEntries(target)
 		if !in.Insist {
-			err = c.checkForcedPromotion(target)
+			err = c.checkForcedFailover(target)
 		}
 	} else {
-		err = c.checkLosslessPromotion(target)
+		err = c.checkSwitchover(target)
 	}
 	if err != nil {
 		p := newProblem(adminapi.CodePrecondition, "%s", err.Error())
@@ -194,9 +194,9 @@ func (c candidates) bestReplica(lossless bool, except []string) (best string) {
 	return best
 }
 
-// checkLosslessPromotion returns an error if a planned promotion of target could lose acknowledged writes of durability
+// checkSwitchover returns an error if a switchover to target could lose acknowledged writes of durability
 // `replicated` or `durable`.
-func (c candidates) checkLosslessPromotion(target string) error {
+func (c candidates) checkSwitchover(target string) error {
 	r, ok := group.RecordOf(c.group)
 	i := slices.IndexFunc(r.Nodes, func(n group.Node) bool { return n.Node == target })
 	if !ok || i >= 0 && r.MayLead(r.Nodes[i].Member) {
@@ -227,17 +227,17 @@ func (c candidates) entriesAhead(id, target string) (entries uint64, is bool) {
 	return has.Index - min(has.Index, at.Index), true
 }
 
-// checkForcedPromotion refuses a forced promotion if promoting another node would lose less. Replicas that have stopped
+// checkForcedFailover refuses a forced failover if choosing another node would lose less. Replicas that have stopped
 // reporting count too: they may return in a moment, and may have acknowledged more writes than their last report shows.
 // A primary that has stopped reporting doesn't count, since accept_loss means continuing without it.
-func (c candidates) checkForcedPromotion(target string) error {
+func (c candidates) checkForcedFailover(target string) error {
 	if _, ok := c.logEnd(target); !ok { // A log with another history id can't be compared here, so the controller decides.
 		return nil
 	}
 	if target == c.group.Record.GetWitness() { // The other logs only seem newer, because of their epoch.
 		return nil
 	}
-	lossless := c.group.Record != nil && c.checkLosslessPromotion(target) == nil
+	lossless := c.group.Record != nil && c.checkSwitchover(target) == nil
 	var better []string
 	for _, id := range append([]string{c.group.Primary}, c.group.Replicas...) {
 		_, ahead := c.entriesAhead(id, target)
@@ -282,7 +282,7 @@ func (c candidates) compare(a, b string) int {
 }
 
 // describeUnresponsive builds the part of an error message about a replica that has stopped reporting: its last known state,
-// and what promoting target instead may lose. lossless means that target has every `replicated` and `durable` write.
+// and what a failover to target instead may lose. lossless means that target has every `replicated` and `durable` write.
 func (c candidates) describeUnresponsive(id, target string, lossless bool) string {
 	r := c.reports[id]
 	report := "it has not reported to this metadata leader"
@@ -316,7 +316,7 @@ func (c candidates) describeInSyncSet() string {
 	return "the in-sync nodes are" + strings.Join(members, ",")
 }
 
-// describeStandbys returns the end of an error message for a group that has only standbys to promote, or "" if it has none.
+// describeStandbys returns the end of an error message for a group whose only candidates are standbys, or "" if it has none.
 func (c candidates) describeStandbys(state *raftfsm.State, acceptLoss bool) string {
 	standbys := standbysOf(c.group)
 	if len(standbys) == 0 {

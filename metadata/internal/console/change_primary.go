@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-func promoteReplica(r *request) *form {
+func changePrimary(r *request) *form {
 	id := r.groupID()
 	f := &form{
 		Title: fmt.Sprint("Promote a replica of group ", id), Button: "Promote", Danger: true, Cancel: r.console.url(),
@@ -37,11 +37,11 @@ func promoteReplica(r *request) *form {
 		}
 		return err
 	}
-	promotion := func() adminapi.Promote {
+	requested := func() adminapi.Promote {
 		return adminapi.Promote{Target: f.value("target"), AcceptLoss: f.value("accept_loss") != ""}
 	}
 	f.dryRun = func() (dryRunResult, error) {
-		planned, err := r.api.Promote(r.Context(), id, promotion(), adminapi.DryRun())
+		planned, err := r.api.Promote(r.Context(), id, requested(), adminapi.DryRun())
 		result := dryRunResult{Lines: []string{fmt.Sprintf("%s would replace %s as the primary.", planned.Target, planned.Group.Primary)}}
 		if planned.LostUnknown {
 			result.Warnings = []string{lossWarning(planned)}
@@ -49,7 +49,7 @@ func promoteReplica(r *request) *form {
 		return result, err
 	}
 	f.submit = func() error {
-		in := promotion()
+		in := requested()
 		if in.AcceptLoss {
 			if err := f.requireConfirmation(r, fmt.Sprint("group ", id), "a forced promotion may lose acknowledged writes"); err != nil {
 				return err

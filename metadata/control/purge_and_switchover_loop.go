@@ -36,17 +36,17 @@ func (c *Controller) Run(ctx context.Context) {
 	loop := leadership.Loop{Node: c.loopNode(), Interval: tick, StateChanged: c.node.Feed().Changed, Signal: c.reported.Next}
 	loop.Run(ctx, func(term *leadership.Term) {
 		for term.Next() {
-			c.stepPromotionsAndPurges(ctx, term.Number)
+			c.stepSwitchoversAndPurges(ctx, term.Number)
 		}
 	})
 }
 
-// stepPromotionsAndPurges runs one iteration of the controllers that act on the data nodes' status reports. Their proposals are valid only
+// stepSwitchoversAndPurges runs one iteration of the controllers that act on the data nodes' status reports. Their proposals are valid only
 // in the given Raft term.
-func (c *Controller) stepPromotionsAndPurges(ctx context.Context, term uint64) {
+func (c *Controller) stepSwitchoversAndPurges(ctx context.Context, term uint64) {
 	state := c.node.State()
 	reports := c.localReports(&atollpb.ReportsRequest{})
-	c.stepLegacyPromotions(ctx, term, state, reports)
+	c.stepLegacySwitchovers(ctx, term, state, reports)
 	c.endGracePeriods(ctx, term, state, reports)
 	c.recordPurges(ctx, term, state, reports)
 }
@@ -127,11 +127,11 @@ func (c *Controller) succeededOrLog(ctx context.Context, command raftfsm.Command
 	return false
 }
 
-// stepLegacyPromotions advances the pending promotions of groups that have no failover controller, as in a cluster of
+// stepLegacySwitchovers advances the pending switchovers of groups that have no failover controller, as in a cluster of
 // format version 1.
-func (c *Controller) stepLegacyPromotions(ctx context.Context, term uint64, state *raftfsm.State, reports []Report) {
-	seen := c.promotions
-	c.promotions = map[uint64]time.Time{}
+func (c *Controller) stepLegacySwitchovers(ctx context.Context, term uint64, state *raftfsm.State, reports []Report) {
+	seen := c.legacySwitchovers
+	c.legacySwitchovers = map[uint64]time.Time{}
 	for group := range state.Groups() {
 		p := group.GetPromotion()
 		if p == nil || group.Record != nil {
@@ -141,14 +141,14 @@ func (c *Controller) stepLegacyPromotions(ctx context.Context, term uint64, stat
 		if !before {
 			since = time.Now()
 		}
-		c.promotions[p.Revision] = since
-		c.stepLegacyPromotion(ctx, term, group, since, reports)
+		c.legacySwitchovers[p.Revision] = since
+		c.stepLegacySwitchover(ctx, term, group, since, reports)
 	}
 }
 
-// stepLegacyPromotion completes a group's pending promotion once the target has the whole log of the primary, which has
-// stopped taking writes. It aborts the promotion after PromotionMax.
-func (c *Controller) stepLegacyPromotion(ctx context.Context, term uint64, group *atollpb.Group, since time.Time, reports []Report) {
+// stepLegacySwitchover completes a group's pending switchover once the target has the whole log of the primary, which has
+// stopped taking writes. It aborts the switchover after PromotionMax.
+func (c *Controller) stepLegacySwitchover(ctx context.Context, term uint64, group *atollpb.Group, since time.Time, reports []Report) {
 	p := group.Promotion
 	primary, target := find(reports, group.Primary), find(reports, p.Target)
 	if final, ok := caughtUp(group, primary, target); ok {
@@ -176,10 +176,10 @@ func find(reports []Report, id string) *atollpb.NodeReport {
 	return reports[i].NodeReport
 }
 
-// caughtUp reports whether the primary has stopped writing for the pending promotion, and the target has applied and
+// caughtUp reports whether the primary has stopped writing for the pending switchover, and the target has applied and
 // fsynced the primary's whole log. It also returns the log's last index. The fsync is needed because writes that were
 // acknowledged as fsynced must survive a power cut of the new primary too. The primary stays stopped for the whole
-// promotion, so the age of its report doesn't matter.
+// switchover, so the age of its report doesn't matter.
 func caughtUp(group *atollpb.Group, primary, target *atollpb.NodeReport) (uint64, bool) {
 	final := primary.GetWritten()
 	switch {
@@ -198,7 +198,7 @@ func caughtUp(group *atollpb.Group, primary, target *atollpb.NodeReport) (uint64
 
 // recordPurges records which nodes have erased the data of deleted namespaces. It then drops the metadata entry (tombstone) of
 // each namespace that all registered nodes have erased. Each command covers at most purgeMax namespaces, so that a mass
-// deletion can't delay a promotion.
+// deletion can't delay a switchover.
 func (c *Controller) recordPurges(ctx context.Context, term uint64, state *raftfsm.State, reports []Report) {
 	for _, r := range reports {
 		if ids := purged(state, r); len(ids) > 0 {

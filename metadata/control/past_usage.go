@@ -16,7 +16,7 @@ func (c *Controller) UsageHistory(ctx context.Context, namespaceID uint64) ([]*a
 	return response.GetHistory(), err
 }
 
-func (c *Controller) localUsageHistory(id uint64) []*atollpb.UsagePoint {
+func (c *Controller) localPastUsage(id uint64) []*atollpb.UsagePoint {
 	state := c.node.State()
 	n := state.Namespace(id)
 	if n == nil {
@@ -30,14 +30,14 @@ func (c *Controller) namespacePoints(state *raftfsm.State, n *atollpb.Namespace,
 	var recent pastusage.Recent
 	if period.Step == pastusage.Step {
 		c.mu.Lock()
-		recent = pastusage.Recent{Writer: c.recorder.Writer(), Points: c.history.Points(now, c.historyQuery(state, n, now))}
+		recent = pastusage.Recent{Writer: c.recorder.Writer(), Points: c.pastUsage.Points(now, c.pastUsageQuery(state, n, now))}
 		c.mu.Unlock()
 	}
 	return c.archive.Points(now, pastusage.SubjectOf(n), period, recent)
 }
 
-// historyQuery returns what the history needs to know about a namespace. The caller must hold mu.
-func (c *Controller) historyQuery(state *raftfsm.State, n *atollpb.Namespace, now time.Time) pastusage.Query {
+// pastUsageQuery returns what the store of past usage needs to know about a namespace. The caller must hold mu.
+func (c *Controller) pastUsageQuery(state *raftfsm.State, n *atollpb.Namespace, now time.Time) pastusage.Query {
 	g := state.OwnerGroup(n)
 	var moved time.Time
 	if past := n.Placement.GetPast(); len(past) > 0 {
@@ -82,13 +82,13 @@ func (c *Controller) reportedSizeOfShards(state *raftfsm.State, n *atollpb.Names
 	return &pastusage.Size{Keys: total.Keys, Bytes: total.Bytes}
 }
 
-// addToHistory records what a report says about one namespace. group is the reporting node's group. The caller must hold
+// addToPastUsage records what a report says about one namespace. group is the reporting node's group. The caller must hold
 // mu, and must not have stored the use yet.
-func (c *Controller) addToHistory(state *raftfsm.State, group *atollpb.Group, r *atollpb.NodeReport, use *atollpb.NamespaceUse, now time.Time) {
+func (c *Controller) addToPastUsage(state *raftfsm.State, group *atollpb.Group, r *atollpb.NodeReport, use *atollpb.NamespaceUse, now time.Time) {
 	sample := pastusage.Sample{Activity: use.Activity, Size: pastusage.Size{Keys: use.Keys, Bytes: use.Bytes}}
-	// Looking up the namespace is the main cost of a report. A replica's sample needs it only to start a history, and the
+	// Looking up the namespace is the main cost of a report. A replica's sample needs it only to start a series, and the
 	// owner's only after a change of the metadata.
-	known, found := c.history.Lookup(now, use.NamespaceId)
+	known, found := c.pastUsage.Lookup(now, use.NamespaceId)
 	here := pastusage.Placement{Revision: state.Revision(), Group: group.GetId()}
 	isNew, isPrimary := !found, r.NodeId == group.GetPrimary()
 	if isPrimary && known == here && use.Keys > 0 {
@@ -104,7 +104,7 @@ func (c *Controller) addToHistory(state *raftfsm.State, group *atollpb.Group, r 
 			}
 			if size := c.reportedSizeOfShards(state, n, r.NodeId, use); size != nil {
 				sample.Size, sample.Owner = *size, true
-			} else if isNew { // The history would begin with the size of a part.
+			} else if isNew { // The series would begin with the size of a part.
 				return
 			}
 		default:
@@ -119,5 +119,5 @@ func (c *Controller) addToHistory(state *raftfsm.State, group *atollpb.Group, r 
 			}
 		}
 	}
-	c.history.Add(now, use.NamespaceId, sample)
+	c.pastUsage.Add(now, use.NamespaceId, sample)
 }

@@ -29,7 +29,7 @@ func TestSizeIsUnknownAfterARestart(t *testing.T) {
 }
 
 // Commands count on every node, but only the primary of the owning group knows the size.
-func TestHistoryTakesTheSizeFromTheOwner(t *testing.T) {
+func TestPastUsageTakesTheSizeFromTheOwner(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		l := newUsageLeader(t)
 		l.register("replica", 1)
@@ -41,7 +41,7 @@ func TestHistoryTakesTheSizeFromTheOwner(t *testing.T) {
 		}
 		l.report("n1", false) // A new step may have begun, which has no point until the primary reports.
 		var commands, keys uint64
-		for _, p := range l.localUsageHistory(id) {
+		for _, p := range l.localPastUsage(id) {
 			commands, keys = commands+p.Activity.Commands, p.Keys
 		}
 		if commands != 40 || keys != 2 {
