@@ -27,7 +27,8 @@ var (
 	ErrNoRoom = fmt.Errorf("%w that has room on its disk", ErrNoLeader)
 	// ErrTooMuch means that too many proposals are waiting. The request had no effect.
 	ErrTooMuch = errors.New("too many metadata changes at once")
-	// ErrForeign means that a directory or a peer belongs to another cluster or node.
+	// ErrForeign means that a directory or a peer belongs to another cluster or node. Its text must never change, because data
+	// nodes look for it in a refused join (membership.Discardable).
 	ErrForeign = errors.New("belongs to another cluster")
 	// ErrTaken means that this node's id is registered with another data directory or used by another process, or that its
 	// cluster address belongs to another node.
