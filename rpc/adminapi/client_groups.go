@@ -37,7 +37,7 @@ func (c *Client) UpdateGroup(ctx context.Context, id uint32, in UpdateGroup, opt
 	return call[UpdatedGroup](ctx, c, http.MethodPatch, at(fmt.Sprintf("/v1/groups/%d", id)), in, opts...)
 }
 
-// Promote makes a replica of a group its primary.
+// Promote makes a replica of a group its primary, by a switchover or, with AcceptLoss, by a forced failover.
 func (c *Client) Promote(ctx context.Context, group uint32, in Promote, opts ...Option) (PromoteReply, error) {
 	return call[PromoteReply](ctx, c, http.MethodPost, at(fmt.Sprintf("/v1/groups/%d/promote", group)), in, opts...)
 }

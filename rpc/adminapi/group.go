@@ -33,7 +33,7 @@ const (
 	FailoverUnavailable = "unavailable"
 )
 
-// Promotion is a planned change of the primary that is under way.
+// Promotion is a switchover that is under way.
 type Promotion struct {
 	Target   string    `json:"target"`
 	Revision uint64    `json:"revision"`
@@ -126,14 +126,14 @@ type UpdatedNode struct {
 	Node    Node   `json:"node"`
 }
 
-// Promote is a request to make a replica the primary.
+// Promote is a request for a switchover or a forced failover to a replica.
 type Promote struct {
 	Target     string `json:"target,omitempty" minLength:"1" doc:"node id of the replica to promote; if absent, the best candidate" example:"data-2"`
 	AcceptLoss bool   `json:"accept_loss,omitempty" doc:"promote immediately, without the current primary; entries that the target has not written are lost"`
 	Insist     bool   `json:"insist,omitempty" doc:"with accept_loss, promote even if a live node or an unresponsive replica has, or may have, more entries than the target"`
 }
 
-// PromoteReply is the response to Promote. A planned promotion has only begun at this point: poll the group until its
+// PromoteReply is the response to Promote. A switchover has only begun at this point: poll the group until its
 // Promotion field is absent.
 type PromoteReply struct {
 	Change

@@ -25,7 +25,7 @@ const (
 
 type AnnounceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Promoted      *HistoryClaim          `protobuf:"bytes,1,opt,name=promoted,proto3" json:"promoted,omitempty"` // of a node that has the promoted history, which need not be the caller
+	Promoted      *HistoryClaim          `protobuf:"bytes,1,opt,name=promoted,proto3" json:"promoted,omitempty"` // of a node that has the promoted lineage, which need not be the caller
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -158,7 +158,7 @@ func (x *ReportBranchRequest) GetFrame() *ViewFrame {
 type ReportBranchResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`                   // a state at or above it has the branch's revocations
-	HistoryId     string                 `protobuf:"bytes,2,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"` // of that state
+	HistoryId     string                 `protobuf:"bytes,2,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"` // the lineage id of that state
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

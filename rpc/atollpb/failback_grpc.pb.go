@@ -30,7 +30,7 @@ const (
 //
 // DataFailback is a service of the data nodes.
 type DataFailbackClient interface {
-	// Announce tells a node of any history that a region was promoted.
+	// Announce tells a node of any lineage that a region was promoted.
 	Announce(ctx context.Context, in *AnnounceRequest, opts ...grpc.CallOption) (*AnnounceResponse, error)
 }
 
@@ -58,7 +58,7 @@ func (c *dataFailbackClient) Announce(ctx context.Context, in *AnnounceRequest, 
 //
 // DataFailback is a service of the data nodes.
 type DataFailbackServer interface {
-	// Announce tells a node of any history that a region was promoted.
+	// Announce tells a node of any lineage that a region was promoted.
 	Announce(context.Context, *AnnounceRequest) (*AnnounceResponse, error)
 	mustEmbedUnimplementedDataFailbackServer()
 }

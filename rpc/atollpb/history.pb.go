@@ -323,10 +323,10 @@ func (x *Candidacy) GetCopies() []*CopyReport {
 	return nil
 }
 
-// DataFence makes a data node leave the metadata histories that a region's promotion is about to replace.
+// DataFence makes a data node leave the lineages that a region's promotion is about to replace.
 type DataFence struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	BeganRevision uint64                 `protobuf:"varint,1,opt,name=began_revision,json=beganRevision,proto3" json:"began_revision,omitempty"` // of the latest of those histories
+	BeganRevision uint64                 `protobuf:"varint,1,opt,name=began_revision,json=beganRevision,proto3" json:"began_revision,omitempty"` // of the latest of those lineages
 	LogId         string                 `protobuf:"bytes,2,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`                          // the Raft log that the ballot belongs to
 	Ballot        *PromotionBallot       `protobuf:"bytes,3,opt,name=ballot,proto3" json:"ballot,omitempty"`
 	Released      bool                   `protobuf:"varint,4,opt,name=released,proto3" json:"released,omitempty"` // the attempt was given up, and the node continues
@@ -517,7 +517,7 @@ type RecoverResponse struct {
 	Refused       string                 `protobuf:"bytes,1,opt,name=refused,proto3" json:"refused,omitempty"` // the reason why nothing was changed
 	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`       // the node whose metadata is continued
 	FromRevision  uint64                 `protobuf:"varint,3,opt,name=from_revision,json=fromRevision,proto3" json:"from_revision,omitempty"`
-	Revision      uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"` // at which the new history begins
+	Revision      uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"` // at which the new lineage begins
 	Notes         []string               `protobuf:"bytes,5,rep,name=notes,proto3" json:"notes,omitempty"`        // what else was done
 	Losses        []string               `protobuf:"bytes,6,rep,name=losses,proto3" json:"losses,omitempty"`      // what only other branches had
 	Absent        []string               `protobuf:"bytes,7,rep,name=absent,proto3" json:"absent,omitempty"`      // nodes that didn't answer

@@ -29,7 +29,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// DataHistory is a service of the data nodes. Unlike the other services, it answers callers of every branch.
+// DataHistory is the data nodes' service for their lineage. Unlike the other services, it answers callers of every branch.
 type DataHistoryClient interface {
 	Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[InspectResponse], error)
 	// Fence stores a fence, unless the node has a later one. It returns once the node's view and log have stopped changing.
@@ -77,7 +77,7 @@ func (c *dataHistoryClient) Fence(ctx context.Context, in *DataFence, opts ...gr
 // All implementations must embed UnimplementedDataHistoryServer
 // for forward compatibility.
 //
-// DataHistory is a service of the data nodes. Unlike the other services, it answers callers of every branch.
+// DataHistory is the data nodes' service for their lineage. Unlike the other services, it answers callers of every branch.
 type DataHistoryServer interface {
 	Inspect(*InspectRequest, grpc.ServerStreamingServer[InspectResponse]) error
 	// Fence stores a fence, unless the node has a later one. It returns once the node's view and log have stopped changing.

@@ -924,7 +924,7 @@ type ChangeMoveRequest struct {
 	NodeId            string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`                                    // the caller
 	GroupId           uint32                 `protobuf:"varint,3,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`                                // of which the caller is the primary
 	Epoch             uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`                                                   // in which it is the primary
-	MetadataHistoryId string                 `protobuf:"bytes,5,opt,name=metadata_history_id,json=metadataHistoryId,proto3" json:"metadata_history_id,omitempty"` // of the view that named the move
+	MetadataHistoryId string                 `protobuf:"bytes,5,opt,name=metadata_history_id,json=metadataHistoryId,proto3" json:"metadata_history_id,omitempty"` // the lineage id of the view that named the move
 	NamespaceId       uint64                 `protobuf:"varint,6,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
 	MoveId            uint64                 `protobuf:"varint,7,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"` // Move.id, or StaleCopy.move
 	Change            MoveChange             `protobuf:"varint,8,opt,name=change,proto3,enum=atoll.v1.MoveChange" json:"change,omitempty"`
@@ -1336,9 +1336,9 @@ type WatchRequest struct {
 	ClusterId         string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	NodeId            string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Incarnation       string                 `protobuf:"bytes,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	MetadataHistoryId string                 `protobuf:"bytes,4,opt,name=metadata_history_id,json=metadataHistoryId,proto3" json:"metadata_history_id,omitempty"`
-	Revision          uint64                 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`                          // of the view that the node has; 0 for none
-	WireVersion       uint32                 `protobuf:"varint,6,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
+	MetadataHistoryId string                 `protobuf:"bytes,4,opt,name=metadata_history_id,json=metadataHistoryId,proto3" json:"metadata_history_id,omitempty"` // the lineage id
+	Revision          uint64                 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`                                             // of the view that the node has; 0 for none
+	WireVersion       uint32                 `protobuf:"varint,6,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"`                    // must equal rpc.WireVersion
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1576,7 +1576,7 @@ type NodeReport struct {
 	CommitIndex      uint64                 `protobuf:"varint,7,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	AppliedIndex     uint64                 `protobuf:"varint,8,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	PurgedNamespaces []uint64               `protobuf:"varint,9,rep,packed,name=purged_namespaces,json=purgedNamespaces,proto3" json:"purged_namespaces,omitempty"` // purged and flushed to disk, but not yet recorded as such in the view
-	// Set by a primary that has stopped acknowledging writes for the promotion that began at this revision.
+	// Set by a primary that has stopped acknowledging writes for the switchover that began at this revision.
 	QuiescedRevision uint64            `protobuf:"varint,10,opt,name=quiesced_revision,json=quiescedRevision,proto3" json:"quiesced_revision,omitempty"`
 	Keys             uint64            `protobuf:"varint,11,opt,name=keys,proto3" json:"keys,omitempty"`
 	Bytes            uint64            `protobuf:"varint,12,opt,name=bytes,proto3" json:"bytes,omitempty"`
@@ -2098,7 +2098,7 @@ type CopyReport struct {
 	Phase       uint32                 `protobuf:"varint,2,opt,name=phase,proto3" json:"phase,omitempty"` // a placement.Phase
 	Move        uint64                 `protobuf:"varint,3,opt,name=move,proto3" json:"move,omitempty"`
 	SealedBy    uint64                 `protobuf:"varint,4,opt,name=sealed_by,json=sealedBy,proto3" json:"sealed_by,omitempty"`
-	History     string                 `protobuf:"bytes,5,opt,name=history,proto3" json:"history,omitempty"`
+	History     string                 `protobuf:"bytes,5,opt,name=history,proto3" json:"history,omitempty"` // a lineage id
 	Keys        uint64                 `protobuf:"varint,6,opt,name=keys,proto3" json:"keys,omitempty"`
 	// Since format version 4: the copy's placement.Origin, if it has one. namespace_id above is the id of the shard.
 	OriginNamespaceId uint64 `protobuf:"varint,7,opt,name=origin_namespace_id,json=originNamespaceId,proto3" json:"origin_namespace_id,omitempty"`
@@ -4811,7 +4811,7 @@ type ReportsRequest struct {
 	UsageInventory *UsageInventory        `protobuf:"bytes,21,opt,name=usage_inventory,json=usageInventory,proto3" json:"usage_inventory,omitempty"`  // any metadata node answers this, with what the caller lacks
 	LoadsOf        []uint64               `protobuf:"varint,10,rep,packed,name=loads_of,json=loadsOf,proto3" json:"loads_of,omitempty"`               // answer with the loads of these namespaces' shards; an earlier release returns none
 	// At most one of the next three is set. The response then has its answer instead of entries, unless the leader runs an earlier release.
-	HistoryOf     uint64         `protobuf:"varint,4,opt,name=history_of,json=historyOf,proto3" json:"history_of,omitempty"` // a namespace's id
+	HistoryOf     uint64         `protobuf:"varint,4,opt,name=history_of,json=historyOf,proto3" json:"history_of,omitempty"` // the id of a namespace whose past usage is wanted
 	Pressure      *PressureQuery `protobuf:"bytes,5,opt,name=pressure,proto3" json:"pressure,omitempty"`
 	AtLimit       bool           `protobuf:"varint,6,opt,name=at_limit,json=atLimit,proto3" json:"at_limit,omitempty"` // select the namespaces that may be at a hard limit, or had a command refused recently
 	unknownFields protoimpl.UnknownFields
@@ -5049,7 +5049,7 @@ func (x *PressureQuery) GetOrder() string {
 	return ""
 }
 
-// UsagePoint is the usage of a namespace, a data node or the cluster during one step of its history.
+// UsagePoint is one step of the past usage of a namespace, a data node or the cluster.
 type UsagePoint struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	AtMs          int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`                // the start, in Unix milliseconds of the leader's clock
@@ -5183,7 +5183,7 @@ func (x *UsagePoint) GetSizeUnknown() bool {
 	return false
 }
 
-// UsageQuery asks for the history of a namespace, of a data node or, if it names neither, of the cluster.
+// UsageQuery asks for the past usage of a namespace, of a data node or, if it names neither, of the cluster.
 type UsageQuery struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
@@ -5248,7 +5248,7 @@ type UsageSeries struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Points        []*UsagePoint          `protobuf:"bytes,1,rep,name=points,proto3" json:"points,omitempty"` // oldest first, as are the marks
 	Marks         []*UsageMark           `protobuf:"bytes,2,rep,name=marks,proto3" json:"marks,omitempty"`
-	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"` // why the history may be incomplete, or may not last
+	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"` // why the past usage may be incomplete, or may not last
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5413,7 +5413,7 @@ func (x *UsageMark) GetRegion() string {
 	return ""
 }
 
-// UsageFrame is what one process has recorded about one step of the history, while it was the metadata leader.
+// UsageFrame is what one process has recorded about one step of past usage, while it was the metadata leader.
 type UsageFrame struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	AtMs          int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
@@ -5490,7 +5490,7 @@ func (x *UsageFrame) GetPoints() map[string][]byte {
 	return nil
 }
 
-// UsageInventory says which parts of the history a metadata node has.
+// UsageInventory says which parts of the past usage a metadata node has.
 type UsageInventory struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Frames        []*UsageFrame          `protobuf:"bytes,1,rep,name=frames,proto3" json:"frames,omitempty"` // without points
@@ -5543,7 +5543,7 @@ func (x *UsageInventory) GetMarksDigest() uint64 {
 	return 0
 }
 
-// UsageBatch is a part of the history, as it is sent and stored.
+// UsageBatch is a part of the past usage, as it is sent and stored.
 type UsageBatch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Frames        []*UsageFrame          `protobuf:"bytes,1,rep,name=frames,proto3" json:"frames,omitempty"`
@@ -5609,7 +5609,7 @@ type ReportsResponse struct {
 	Entries       []*ReportsResponse_Entry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
 	Usage         *UsageSeries             `protobuf:"bytes,20,opt,name=usage,proto3" json:"usage,omitempty"` // unset from an earlier release, as is the next
 	UsageBatch    *UsageBatch              `protobuf:"bytes,21,opt,name=usage_batch,json=usageBatch,proto3" json:"usage_batch,omitempty"`
-	History       []*UsagePoint            `protobuf:"bytes,2,rep,name=history,proto3" json:"history,omitempty"`    // oldest first
+	History       []*UsagePoint            `protobuf:"bytes,2,rep,name=history,proto3" json:"history,omitempty"`    // past usage, oldest first
 	Selected      bool                     `protobuf:"varint,3,opt,name=selected,proto3" json:"selected,omitempty"` // namespace_ids answers pressure or at_limit
 	NamespaceIds  []uint64                 `protobuf:"varint,4,rep,packed,name=namespace_ids,json=namespaceIds,proto3" json:"namespace_ids,omitempty"`
 	Loads         []*ShardLoad             `protobuf:"bytes,10,rep,name=loads,proto3" json:"loads,omitempty"`

@@ -6292,7 +6292,7 @@ type MoveHello struct {
 	ClusterId         string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	ToNodeId          string                 `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
 	WireVersion       uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"`
-	MetadataHistoryId string                 `protobuf:"bytes,4,opt,name=metadata_history_id,json=metadataHistoryId,proto3" json:"metadata_history_id,omitempty"`
+	MetadataHistoryId string                 `protobuf:"bytes,4,opt,name=metadata_history_id,json=metadataHistoryId,proto3" json:"metadata_history_id,omitempty"` // the lineage id
 	NamespaceId       uint64                 `protobuf:"varint,5,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
 	MoveId            uint64                 `protobuf:"varint,6,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
 	// Since format version 4.

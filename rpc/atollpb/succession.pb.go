@@ -188,7 +188,7 @@ type RaftFence struct {
 	Accepted      *PromotionBallot       `protobuf:"bytes,3,opt,name=accepted,proto3" json:"accepted,omitempty"`
 	AcceptedLogId string                 `protobuf:"bytes,4,opt,name=accepted_log_id,json=acceptedLogId,proto3" json:"accepted_log_id,omitempty"` // the Raft log that the accepted state begins
 	Void          *PromotionBallot       `protobuf:"bytes,5,opt,name=void,proto3" json:"void,omitempty"`                                          // no attempt up to this ballot has won, or ever will
-	Successor     *HistoryClaim          `protobuf:"bytes,6,opt,name=successor,proto3" json:"successor,omitempty"`                                // a promoted history that has replaced the node's
+	Successor     *HistoryClaim          `protobuf:"bytes,6,opt,name=successor,proto3" json:"successor,omitempty"`                                // a promoted lineage that has replaced the node's
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

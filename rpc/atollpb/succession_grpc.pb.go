@@ -29,7 +29,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Succession is a service of the metadata nodes. It answers callers of every history, and needs no leader.
+// Succession is a service of the metadata nodes. It answers callers of every lineage, and needs no leader.
 type SuccessionClient interface {
 	// Vote takes one step of an attempt, and describes the node afterwards. The description shows whether the node has agreed.
 	Vote(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SuccessionRequest, SuccessionVote], error)
@@ -80,7 +80,7 @@ type Succession_FetchClient = grpc.ServerStreamingClient[FetchStateResponse]
 // All implementations must embed UnimplementedSuccessionServer
 // for forward compatibility.
 //
-// Succession is a service of the metadata nodes. It answers callers of every history, and needs no leader.
+// Succession is a service of the metadata nodes. It answers callers of every lineage, and needs no leader.
 type SuccessionServer interface {
 	// Vote takes one step of an attempt, and describes the node afterwards. The description shows whether the node has agreed.
 	Vote(grpc.ClientStreamingServer[SuccessionRequest, SuccessionVote]) error

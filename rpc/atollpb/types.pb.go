@@ -1702,7 +1702,7 @@ type StaleCopy struct {
 	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
 	Move          uint64                 `protobuf:"varint,2,opt,name=move,proto3" json:"move,omitempty"`                                        // the move that has sealed the copy, or the aborted move that was writing it
 	DropAtMs      int64                  `protobuf:"varint,3,opt,name=drop_at_ms,json=dropAtMs,proto3" json:"drop_at_ms,omitempty"`              // Unix milliseconds; the group may drop the copy earlier if its disk is low
-	AnyHistory    bool                   `protobuf:"varint,4,opt,name=any_history,json=anyHistory,proto3" json:"any_history,omitempty"`          // listed by an assignment, so it also covers a copy from an earlier metadata history
+	AnyHistory    bool                   `protobuf:"varint,4,opt,name=any_history,json=anyHistory,proto3" json:"any_history,omitempty"`          // listed by an assignment, so it also covers a copy from an earlier lineage
 	AwaitsStandby bool                   `protobuf:"varint,5,opt,name=awaits_standby,json=awaitsStandby,proto3" json:"awaits_standby,omitempty"` // since format version 5; the copy stays until every region has the copies that replace it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2255,6 +2255,7 @@ func (x *EpochStart) GetStartIndex() uint64 {
 	return 0
 }
 
+// Promotion is a switchover that is under way.
 type Promotion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`      // node id
@@ -2673,10 +2674,10 @@ type Group struct {
 	Epoch              uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`                // the revision at which the current primary was appointed
 	HistoryId          string                 `protobuf:"bytes,6,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"`
 	Epochs             []*EpochStart          `protobuf:"bytes,7,rep,name=epochs,proto3" json:"epochs,omitempty"`       // of the current history, ascending, bounded
-	Promotion          *Promotion             `protobuf:"bytes,8,opt,name=promotion,proto3" json:"promotion,omitempty"` // set while a planned promotion is under way
+	Promotion          *Promotion             `protobuf:"bytes,8,opt,name=promotion,proto3" json:"promotion,omitempty"` // set while a switchover is under way
 	ModifiedRevision   uint64                 `protobuf:"varint,9,opt,name=modified_revision,json=modifiedRevision,proto3" json:"modified_revision,omitempty"`
 	PrimaryIncarnation string                 `protobuf:"bytes,10,opt,name=primary_incarnation,json=primaryIncarnation,proto3" json:"primary_incarnation,omitempty"` // acknowledgements from another incarnation are ignored
-	PastHistories      []string               `protobuf:"bytes,11,rep,name=past_histories,json=pastHistories,proto3" json:"past_histories,omitempty"`                // histories that a forced promotion ended, newest last, bounded
+	PastHistories      []string               `protobuf:"bytes,11,rep,name=past_histories,json=pastHistories,proto3" json:"past_histories,omitempty"`                // histories that a forced failover ended, newest last, bounded
 	// Since format version 2. Unset: only an operator replaces the primary, and no durability beyond the primary's disk is offered.
 	Record          *GroupRecord   `protobuf:"bytes,12,opt,name=record,proto3" json:"record,omitempty"`
 	Labels          []*Label       `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty"`                                           // since format version 3, as is the next; sorted by key
@@ -2980,8 +2981,8 @@ func (x *MetadataNode) GetRegion() string {
 type ClusterInfo struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId          string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	MetadataHistoryId  string                 `protobuf:"bytes,2,opt,name=metadata_history_id,json=metadataHistoryId,proto3" json:"metadata_history_id,omitempty"`
-	TokenKey           []byte                 `protobuf:"bytes,3,opt,name=token_key,json=tokenKey,proto3" json:"token_key,omitempty"` // 32 bytes; secret
+	MetadataHistoryId  string                 `protobuf:"bytes,2,opt,name=metadata_history_id,json=metadataHistoryId,proto3" json:"metadata_history_id,omitempty"` // the lineage id
+	TokenKey           []byte                 `protobuf:"bytes,3,opt,name=token_key,json=tokenKey,proto3" json:"token_key,omitempty"`                              // 32 bytes; secret
 	DefaultNamespaceId uint64                 `protobuf:"varint,4,opt,name=default_namespace_id,json=defaultNamespaceId,proto3" json:"default_namespace_id,omitempty"`
 	CreatedMs          int64                  `protobuf:"varint,5,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	MetadataNodes      []*MetadataNode        `protobuf:"bytes,6,rep,name=metadata_nodes,json=metadataNodes,proto3" json:"metadata_nodes,omitempty"` // addresses that a data node may dial
@@ -3204,7 +3205,7 @@ type Regions struct {
 	Switching   *RegionSwitch          `protobuf:"bytes,3,opt,name=switching,proto3" json:"switching,omitempty"`                         // set while a planned switch is under way
 	Promotion   *RegionPromotion       `protobuf:"bytes,10,opt,name=promotion,proto3" json:"promotion,omitempty"`                        // the last one
 	LostChanges *LostChanges           `protobuf:"bytes,15,opt,name=lost_changes,json=lostChanges,proto3" json:"lost_changes,omitempty"` // unset: no node has returned with changes that a promotion has lost
-	// In the metadata history promoted_history_id, the copies of shards keep naming copy_history_id. See placement.LineageID.
+	// In the lineage promoted_history_id, the copies of shards keep naming copy_history_id. See package placement.
 	PromotedHistoryId string `protobuf:"bytes,20,opt,name=promoted_history_id,json=promotedHistoryId,proto3" json:"promoted_history_id,omitempty"`
 	CopyHistoryId     string `protobuf:"bytes,21,opt,name=copy_history_id,json=copyHistoryId,proto3" json:"copy_history_id,omitempty"`
 	unknownFields     protoimpl.UnknownFields
@@ -3294,7 +3295,7 @@ func (x *Regions) GetCopyHistoryId() string {
 type RegionPromotion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Region        string                 `protobuf:"bytes,1,opt,name=region,proto3" json:"region,omitempty"`
-	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"` // at which the new history began
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"` // at which the new lineage began
 	AtMs          int64                  `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	From          string                 `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"` // the node whose metadata was continued
 	FromRevision  uint64                 `protobuf:"varint,5,opt,name=from_revision,json=fromRevision,proto3" json:"from_revision,omitempty"`
@@ -3523,12 +3524,12 @@ func (x *RegionSwitch) GetAborting() bool {
 // Lineage says which changes have led to a state of the metadata. Package internal/cluster/lineage has the rules.
 type Lineage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	BeganRevision uint64                 `protobuf:"varint,1,opt,name=began_revision,json=beganRevision,proto3" json:"began_revision,omitempty"` // of the history that ClusterInfo.metadata_history_id names, as is the next
+	BeganRevision uint64                 `protobuf:"varint,1,opt,name=began_revision,json=beganRevision,proto3" json:"began_revision,omitempty"` // of the lineage that ClusterInfo.metadata_history_id names, as is the next
 	BeganMs       int64                  `protobuf:"varint,2,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"`                   // Unix milliseconds
-	Segments      []*Segment             `protobuf:"bytes,3,rep,name=segments,proto3" json:"segments,omitempty"`                                 // oldest first, bounded; includes those of earlier histories
+	Segments      []*Segment             `protobuf:"bytes,3,rep,name=segments,proto3" json:"segments,omitempty"`                                 // oldest first, bounded; includes those of earlier lineages
 	Term          uint64                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`                                        // the Raft term of the last segment
 	Witnesses     []*HistoryClaim        `protobuf:"bytes,5,rep,name=witnesses,proto3" json:"witnesses,omitempty"`                               // nodes that have changes which the service lacks; bounded
-	RaftLogId     string                 `protobuf:"bytes,6,opt,name=raft_log_id,json=raftLogId,proto3" json:"raft_log_id,omitempty"`            // after a recovery: the metadata_history_id with which the Raft log began
+	RaftLogId     string                 `protobuf:"bytes,6,opt,name=raft_log_id,json=raftLogId,proto3" json:"raft_log_id,omitempty"`            // after a recovery: the lineage id with which the Raft log began
 	PromotionId   string                 `protobuf:"bytes,10,opt,name=promotion_id,json=promotionId,proto3" json:"promotion_id,omitempty"`       // the id of the Raft log, if the promotion of a region began it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3694,7 +3695,7 @@ func (x *Segment) GetCause() SegmentCause {
 type HistoryClaim struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId      string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	HistoryId      string                 `protobuf:"bytes,2,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"`
+	HistoryId      string                 `protobuf:"bytes,2,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"` // the lineage id
 	Revision       uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	BeganRevision  uint64                 `protobuf:"varint,4,opt,name=began_revision,json=beganRevision,proto3" json:"began_revision,omitempty"` // as in Lineage, as are the next two
 	BeganMs        int64                  `protobuf:"varint,5,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"`

@@ -27,7 +27,7 @@ const (
 	MarkSplit      = "split"
 )
 
-// HistoryMark is an event in a History. A tenant gets only its time and its kind.
+// HistoryMark is an event that the charts of past usage show. A tenant gets only its time and its kind.
 type HistoryMark struct {
 	At        time.Time `json:"at"`
 	Kind      string    `json:"kind" doc:"failover, switchover, promotion (of a standby region), move or split"`
@@ -71,19 +71,19 @@ func (c *Client) UsageHistory(ctx context.Context, name string) (History, error)
 
 // NamespaceHistory returns a namespace's usage during a period, which is 1h, 24h, 7d or 30d.
 func (c *Client) NamespaceHistory(ctx context.Context, name, period string) (History, error) {
-	return c.historyOf(ctx, namespace(name), period)
+	return c.pastUsageOf(ctx, namespace(name), period)
 }
 
 // NodeHistory is NamespaceHistory for a data node.
 func (c *Client) NodeHistory(ctx context.Context, id, period string) (History, error) {
-	return c.historyOf(ctx, node(id), period)
+	return c.pastUsageOf(ctx, node(id), period)
 }
 
 // ClusterHistory is NamespaceHistory for the whole cluster.
 func (c *Client) ClusterHistory(ctx context.Context, period string) (History, error) {
-	return c.historyOf(ctx, at("/v1/cluster"), period)
+	return c.pastUsageOf(ctx, at("/v1/cluster"), period)
 }
 
-func (c *Client) historyOf(ctx context.Context, subject target, period string) (History, error) {
+func (c *Client) pastUsageOf(ctx context.Context, subject target, period string) (History, error) {
 	return call[History](ctx, c, http.MethodGet, subject.withSuffix("/history?period="+url.QueryEscape(period)), nil)
 }
