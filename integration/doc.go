@@ -1,7 +1,7 @@
 // Package integration has no code. The packages below it hold black-box tests, which start the real program and use it as clients and
 // operators do. Most tests are in one of these:
 //
-//   - failover: forming a cluster, full syncs, promotions, failovers, and the metadata nodes.
+//   - failover: forming a cluster, full syncs, switchovers, failovers, and the metadata nodes.
 //   - migration: imports and exports.
 //   - operations: a node's process and directory, the operator's commands, status, and tenants' settings.
 //   - recovery: saves, backups, restores, and lost writes.

@@ -95,14 +95,14 @@ func TestDemotionClosesClients(t *testing.T) {
 		forwards, refuses := g.Join(), g.Join("--replica-writes", "refuse")
 		token := g.Meta.CreateNamespace("shop")
 		stays := openSession(t, forwards.RESPAddr, "AUTH "+token)
-		g.Meta.Promote(g.IDs[1])
+		g.Meta.SwitchOverTo(g.IDs[1])
 		awaitInstances(refuses, refuses.RESPAddr, "REPLICAS", forwards.RESPAddr)
 		cluster.WaitFor(t, func() bool { // wait until the node knows that it is the primary
 			_, err := refuses.Do(t.Context(), token, "SET", "k", "v")
 			return err == nil
 		})
 		idle, subscriber := openSession(t, refuses.RESPAddr, "AUTH "+token), openSession(t, refuses.RESPAddr, "SUBSCRIBE news")
-		g.Meta.Promote(g.IDs[0])
+		g.Meta.SwitchOverTo(g.IDs[0])
 		awaitClosed(t, "an idle client", idle)
 		awaitClosed(t, "a subscriber", subscriber)
 		if got, err := stays.Do("PING"); err != nil {

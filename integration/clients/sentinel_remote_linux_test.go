@@ -103,7 +103,7 @@ func replayHandshake(t *testing.T, name string, lines []string, oracle string, a
 func followFromCutOff(t *testing.T, far *farMachine, g *cluster.Group, at sentinels) {
 	old := g.Nodes[0]
 	if g.AwaitInSync() != 0 { // a stall has caused a failover
-		g.Meta.PromoteWithRetries(g.IDs[0])
+		g.Meta.SwitchOverWithRetries(g.IDs[0])
 		g.AwaitInSync()
 	}
 	clients := append(at.programFollowers(t, "", at.resp),

@@ -147,7 +147,7 @@ func TestSentinelReplicas(t *testing.T) {
 					t.Errorf("%s with the replica %s: %v", name, want, err)
 				}
 			}
-			s.Promote(ids[0])
+			s.SwitchOverTo(ids[0])
 			ids[0], ids[1] = ids[1], ids[0]
 		}
 	})

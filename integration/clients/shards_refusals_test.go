@@ -59,7 +59,7 @@ func TestShardRefusalsOnEveryRoute(t *testing.T) {
 		send()
 		check(time.Time{})
 		began := time.Now()
-		meta.Promote(meta.AwaitNodeID(nodes[1]))
+		meta.SwitchOverTo(meta.AwaitNodeID(nodes[1]))
 		check(began)
 		began = time.Now()
 		meta.MustCLI("ns", "move", "shop", "--to", "2", "--force")

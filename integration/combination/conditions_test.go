@@ -275,8 +275,8 @@ func leaveOneGiB(r *run) func() {
 }
 
 func switchOver(r *run) func() {
-	r.site.home.Meta.Promote(r.site.idOf(r.site.replicas[0]))
-	return func() { r.site.home.Meta.Promote(r.site.idOf(r.site.replicas[1])) }
+	r.site.home.Meta.SwitchOverTo(r.site.idOf(r.site.replicas[0]))
+	return func() { r.site.home.Meta.SwitchOverTo(r.site.idOf(r.site.replicas[1])) }
 }
 
 // switchOverRepeatedly asks for each switchover as soon as the one before is recorded. RetryUntil would pause for too long.

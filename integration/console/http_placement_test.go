@@ -52,8 +52,8 @@ func TestHTTPPlacementForms(t *testing.T) {
 	balance := dryRun("/balance", "moves_max", "1").Want(http.StatusOK, "1 move would", "acme")
 	drain := dryRun("/groups/1/drain").Want(http.StatusOK, "4 moves would")
 	split := dryRun("/namespaces/acme/split", "shards", "4", "groups", "2").Want(http.StatusOK, "12288–16383")
-	promote := dryRun("/groups/1/promote").Want(http.StatusOK, replica+" would replace")
-	promote.Submit("accept_loss", "true").Want(http.StatusUnprocessableEntity, "Type group 1")
+	switchover := dryRun("/groups/1/promote").Want(http.StatusOK, replica+" would replace")
+	switchover.Submit("accept_loss", "true").Want(http.StatusUnprocessableEntity, "Type group 1")
 	out, warning, err := g.Meta.CLI("group", "promote", "1", "--dry-run", "--accept-loss", "--insist")
 	if err != nil || !strings.Contains(warning, "may be lost") || !strings.HasSuffix(out, replica+"\n") {
 		t.Errorf("the dry run printed %q and %q: %v", out, warning, err)
@@ -74,8 +74,8 @@ func TestHTTPPlacementForms(t *testing.T) {
 	split.Submit("confirm", "acme").Want(http.StatusSeeOther)
 	awaitPlacement("acme", "4 [2]")
 	b.Get("/groups/1/drain/undo").Submit().WantRedirect("/")
-	promote.Submit().WantRedirect("/")
-	g.Await("promoting", func(s adminapi.GroupStatus) bool { return s.Primary == replica && !s.Draining })
+	switchover.Submit().WantRedirect("/")
+	g.Await("switching over", func(s adminapi.GroupStatus) bool { return s.Primary == replica && !s.Draining })
 }
 
 // TestHTTPDrainNode drains a server that is both the primary and the metadata leader.

@@ -44,7 +44,7 @@ func TestRejoinRaisesNoDivergedAlert(t *testing.T) {
 			return err
 		}
 		_, err := meta.Admin().Promote(ctx, 1, adminapi.Promote{Target: "data-2", AcceptLoss: true})
-		return errors.Join(err, errors.New("the promotion was requested just now"))
+		return errors.Join(err, errors.New("the forced failover was requested just now"))
 	})
 	write(b, "SET", "newer", "1")
 	a.Start()

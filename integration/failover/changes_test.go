@@ -70,7 +70,7 @@ func TestCursorsSurviveFailoversAndRestarts(t *testing.T) {
 		}
 		want := []string{" 1"}
 		for i, event := range []func(primary int){
-			func(primary int) { g.Meta.Promote(g.IDs[(primary+1)%3]) },
+			func(primary int) { g.Meta.SwitchOverTo(g.IDs[(primary+1)%3]) },
 			func(primary int) {
 				g.KillPrimary(primary)
 				g.Nodes[primary].Restart()
@@ -122,7 +122,7 @@ func TestBlockedChangesOnEveryRoute(t *testing.T) {
 			}
 		}
 		whileBlocked(" 1 0 key", func() {
-			g.Meta.Promote(g.IDs[1-g.AwaitInSync()])
+			g.Meta.SwitchOverTo(g.IDs[1-g.AwaitInSync()])
 			writer.do("SET", "key", "v")
 		})
 		first := writer.head()
@@ -202,7 +202,7 @@ func TestCursorsAfterAPowerCut(t *testing.T) {
 	})
 }
 
-func TestCursorsAfterAForcedPromotion(t *testing.T) {
+func TestCursorsAfterAForcedFailover(t *testing.T) {
 	sizetest.LongOnly(t)
 	simulation.Run(t, func(t *testing.T) {
 		g := cluster.Start(t, cluster.Shape{Groups: []int{3}}).Groups[0]

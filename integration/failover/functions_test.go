@@ -15,7 +15,7 @@ const functionsCode = `#!lua name=lib
 redis.register_function{function_name = 'reads', callback = function(keys) return redis.call('GET', keys[1]) end, flags = {'no-writes'}}
 redis.register_function('writes', function(keys, args) return redis.call('SET', keys[1], args[1]) end)`
 
-// TestFunctions checks that after a restart, a full sync and a promotion, a node has each namespace's functions from
+// TestFunctions checks that after a restart, a full sync and a switchover, a node has each namespace's functions from
 // its first answer that isn't LOADING.
 func TestFunctions(t *testing.T) {
 	sizetest.MediumOrLong(t)
@@ -61,10 +61,10 @@ func TestFunctions(t *testing.T) {
 
 		target := in.meta.AwaitNodeID(in.follower)
 		in.follower.RequireReplies(token, "FCALL writes 1 k v2", "OK") // The replica forwards it.
-		in.meta.Promote(target)
+		in.meta.SwitchOverTo(target)
 		in.primary.Stop() // so that only the new primary can answer
 		in.follower.RequireReplies(token, "FCALL writes 1 k v3", "OK")
-		answers("after the promotion", in.follower, "v3")
+		answers("after the switchover", in.follower, "v3")
 		cluster.OpenSession(t, in.follower, other).Expect("FCALL reads 1 k", "Function not found")
 	})
 }

@@ -78,7 +78,7 @@ func TestReplaceData(t *testing.T) {
 }
 
 // TestReplaceDataOfAServer replaces the data of a node whose metadata service is in the same process, and so can't be
-// asked. The operator starts the node, and then promotes the replica.
+// asked. The operator starts the node, and then forces the replica to be primary.
 func TestReplaceDataOfAServer(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

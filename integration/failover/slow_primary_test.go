@@ -62,7 +62,7 @@ var slowPrimaryCases = []struct {
 	{name: "drain", fsync: 20 * time.Second, during: func(meta, primary *cluster.Process, _ []*cluster.Process) {
 		_, _, _ = meta.CLI("node", "drain", voterID(primary)) // It may give up before the failover.
 	}},
-	{name: "promotion", fsync: 20 * time.Second, during: func(meta, _ *cluster.Process, replicas []*cluster.Process) {
+	{name: "switchover", fsync: 20 * time.Second, during: func(meta, _ *cluster.Process, replicas []*cluster.Process) {
 		_, _, _ = meta.CLI("group", "promote", voterID(replicas[0])) // The primary can't promise in time.
 	}},
 	{

@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
-var switchovers = flag.Int("switchovers", 0, "planned promotions in TestSwitchovers; 0 chooses by the tier")
+var switchovers = flag.Int("switchovers", 0, "number of switchovers in TestSwitchovers; 0 chooses by the tier")
 
 // switchoverPauseMax bounds how long a write waits for a switchover. The manual says that it is about 50 ms.
 const switchoverPauseMax = 250 * time.Millisecond
@@ -100,7 +100,7 @@ func TestSwitchovers(t *testing.T) {
 				s.SendInline("BLPOP rare 0\r\n")
 			}
 			load.AwaitProgress()
-			g.Meta.Promote(g.IDs[(round+1)%len(g.IDs)])
+			g.Meta.SwitchOverTo(g.IDs[(round+1)%len(g.IDs)])
 			load.AwaitProgress()
 			for _, n := range g.Nodes {
 				cluster.Must(t, n.Redis(token).RPush(t.Context(), "rare", "x").Err())

@@ -21,13 +21,13 @@ func TestUnacknowledgedWrites(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name           string
-		raised, forced bool   // A second namespace becomes replicated after a write; the promotion accepts a loss.
+		raised, forced bool   // A second namespace becomes replicated after a write; the failover is forced.
 		states         string // of the keys in the list
 		lost           int
 	}{
 		{name: "failover", states: "orders:unacknowledged"},
 		{name: "durability raised", raised: true, states: "raised:unchanged orders:unacknowledged", lost: 1},
-		{name: "forced promotion", forced: true, states: "orders:unchanged", lost: 1},
+		{name: "forced failover", forced: true, states: "orders:unchanged", lost: 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			simulation.Run(t, func(t *testing.T) {

@@ -57,7 +57,7 @@ func TestVolumeRolledBack(t *testing.T) {
 }
 
 // A restarted replica can't take over without force while its primary is down. The attempt must end, and say why.
-func TestPromotionOfARestartedReplicaEnds(t *testing.T) {
+func TestSwitchoverToARestartedReplicaEnds(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {

@@ -22,7 +22,7 @@ type change struct {
 
 var (
 	noChange      = change{name: "no change"}
-	switchover    = change{name: "switchover", steps: []step{fenced, promoted}, request: viaAPI((*episodeRun).switchOver)}
+	switchover    = change{name: "switchover", steps: []step{fenced, leading}, request: viaAPI((*episodeRun).switchOver)}
 	leaderChange  = change{name: "transfer of the metadata leadership", steps: []step{elected}, request: viaAPI((*episodeRun).transferLeadership)}
 	move          = change{name: "move", steps: moveSteps, request: viaAPI((*episodeRun).move)}
 	split         = change{name: "split", steps: moveSteps, request: viaAPI((*episodeRun).split)}

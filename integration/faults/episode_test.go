@@ -35,7 +35,7 @@ const abortedMax = 2
 
 // episodeRun is one run of an episode.
 //
-// An episode begins and ends with a healthy cluster whose history has been checked. A finding can thus be blamed on the few faults of
+// An episode begins and ends with a healthy cluster whose operations have been checked. A finding can thus be blamed on the few faults of
 // one episode, and the losses that a fault permits are confined to it. The cluster lives on, so later episodes meet the logs, epochs
 // and shards that earlier ones have left.
 type episodeRun struct {

@@ -136,9 +136,9 @@ func (r *episodeRun) force(loss forcedLoss) {
 	r.forced = append(r.forced, loss)
 }
 
-// survivesForcedPromotion returns the durability that `group promote --accept-loss` must not lose. While one node is away, another member
+// survivesForcedFailover returns the durability that `group promote --accept-loss` must not lose. While one node is away, another member
 // of the in-sync set is left, and has what the set has acknowledged.
-func (r *episodeRun) survivesForcedPromotion() workload.Durability {
+func (r *episodeRun) survivesForcedFailover() workload.Durability {
 	switch {
 	case !r.has("*,*primary,*,*,prolonged") || r.has("*,*,files") || r.singleCopy:
 		return anyDurability

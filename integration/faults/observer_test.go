@@ -33,13 +33,13 @@ func (s step) loggedIn(line string) bool {
 var (
 	elected   = step{"elected", []string{"entering leader state"}}
 	fenced    = step{"fenced", []string{"fenced an epoch"}}
-	promoted  = step{"promoted", []string{"leads the group"}}
+	leading   = step{"leading", []string{"leads the group"}}
 	following = step{"following", []string{"follows the primary"}}
 
 	failoverSteps = []step{
 		fenced,
 		{"chosen", []string{"the group has a new primary"}},
-		promoted,
+		leading,
 		following,
 		{"set-changed", []string{"changed the in-sync set"}},
 	}
@@ -57,7 +57,7 @@ var (
 	}
 
 	switchEnded = step{"region-switched", []string{"the region switch has ended"}}
-	switchSteps = []step{{"region-switching", []string{"switching regions"}}, fenced, promoted, elected, switchEnded}
+	switchSteps = []step{{"region-switching", []string{"switching regions"}}, fenced, leading, elected, switchEnded}
 
 	// paged is a step of the test itself: the operator is about to run `atoll status`.
 	paged          = step{"paged", []string{pagedMessage}}
@@ -66,7 +66,7 @@ var (
 		{"metadata-fenced", []string{"region promotion: fenced the metadata nodes"}},
 		{"data-fenced", []string{"region promotion: fenced the data nodes"}},
 		{"planned", []string{"region promotion: made the plan"}},
-		{"new-history", []string{"region promotion: began the new history"}},
+		{"new-lineage", []string{"region promotion: began the new history"}},
 	}
 
 	fullSyncNeeded = step{"full-sync", []string{"a full sync is needed"}}
@@ -140,7 +140,7 @@ func (o *observer) trackRoles(n *node, line string) {
 	if strings.Contains(line, "step=finish") || strings.Contains(line, "the region switch has ended") {
 		o.switchEnding = time.Now()
 	}
-	if promoted.loggedIn(line) && o.primaries[n.group] != n {
+	if leading.loggedIn(line) && o.primaries[n.group] != n {
 		o.primaries[n.group] = n
 		o.replacements = append(o.replacements, replacement{n.group, time.Now()})
 	}

@@ -72,7 +72,7 @@ func (s *scenario) awaitProblem(expression string) (found adminapi.ClusterProble
 	return found
 }
 
-// runAdvice runs the promotion that a problem recommends.
+// runAdvice runs the forced failover that a problem recommends.
 func (s *scenario) runAdvice(action string) {
 	s.t.Helper()
 	_, leader := s.primaryAndLeader(1)

@@ -24,7 +24,7 @@ type remedy struct {
 
 var remedies = []remedy{
 	{[]string{"region", "promote"}, (*episodeRun).accountForPromotion},
-	{[]string{"group", "promote", "--accept-loss"}, (*episodeRun).accountForForcedPromotion},
+	{[]string{"group", "promote", "--accept-loss"}, (*episodeRun).accountForForcedFailover},
 	{[]string{"meta", "recover"}, (*episodeRun).accountForMetadataRecovery},
 }
 
@@ -90,8 +90,8 @@ func (r *episodeRun) accountForPromotion(asked *node, _ time.Time, output []byte
 	return err
 }
 
-func (r *episodeRun) accountForForcedPromotion(*node, time.Time, []byte) error {
-	r.force(forcedLoss{survives: r.survivesForcedPromotion(), survivors: r.survivors(r.firstAttempt)})
+func (r *episodeRun) accountForForcedFailover(*node, time.Time, []byte) error {
+	r.force(forcedLoss{survives: r.survivesForcedFailover(), survivors: r.survivors(r.firstAttempt)})
 	return nil
 }
 

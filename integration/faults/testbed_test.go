@@ -85,7 +85,7 @@ func startTestbed(t *testing.T, s schedule) *testbed {
 	}
 	cluster.Must(t, b.awaitHealth())
 	if primary, leader := b.primaryAndLeader(1); primary == nil || leader == nil {
-		t.Fatalf("the logs lack %q or %q: has a message changed?", promoted.messages, elected.messages)
+		t.Fatalf("the logs lack %q or %q: has a message changed?", leading.messages, elected.messages)
 	}
 	b.beginEpisode()
 	return b

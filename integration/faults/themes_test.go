@@ -157,7 +157,7 @@ var (
 	unreachablePrimary = oneOf("*,primary,metadata-links,fails|hangs,lasting")
 	restart            = oneOf("*,primary,process,fails|refuses,brief", "*,replica*,process,fails,brief", "*,primary|replicas,power,cut,brief")
 	leaseSequences     = []sequence{
-		{unreachablePrimary, restart.at(fenced, promoted)},
+		{unreachablePrimary, restart.at(fenced, leading)},
 		{unreachablePrimary, restart.at(failoverSteps...), lag},
 		{unreachablePrimary, lag.at(failoverSteps...)},
 		{oneOf("*,primary,all-links,hangs,lasting"), oneOf("*,leader,fsync,hangs,lasting").at(fenced)},

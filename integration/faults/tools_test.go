@@ -25,7 +25,7 @@ const firstSaveWithin = 2 * time.Second
 type period struct {
 	from, to time.Time
 	// lostSaves counts the events after which some nodes can restore only what came later: the loss of files, a full disk, and a forced
-	// promotion, which the other nodes follow with a full sync.
+	// failover, which the other nodes follow with a full sync.
 	lostSaves int
 }
 
@@ -113,7 +113,7 @@ func (b *testbed) restoreCopy(tenant *workload.Tenant, at time.Time) (madeCopy, 
 	return c, err
 }
 
-// sourceAdvice is the refusal of a restore after a recovery or a promotion, which loses the history of names.
+// sourceAdvice is the refusal of a restore after a recovery or a promotion, which loses the past names.
 var sourceAdvice = regexp.MustCompile(`give its id with --source-id; namespace (\d+) `)
 
 // switchRefusal is the refusal of a time within the switch of a move or split, or just before a switch whose source has then lost its last writes.
@@ -146,7 +146,7 @@ func (r *episodeRun) export() error {
 	return err
 }
 
-// useRecoveryTools ends an episode as an operator would end an incident. The cluster is healthy, and its history has been checked.
+// useRecoveryTools ends an episode as an operator would end an incident. The cluster is healthy, and its operations have been checked.
 func (r *episodeRun) useRecoveryTools() {
 	b := r.bed
 	cluster.Must(b.t, b.refreshRoles())
@@ -175,7 +175,7 @@ func (b *testbed) currentEndpoint() workload.Endpoint {
 	return workload.Endpoint{Node: primary.id, Addr: primary.BalancerAddr, Balancer: true}
 }
 
-// checkCopy compares a copy with its tenant's history, and deletes it.
+// checkCopy compares a copy with its tenant's operation history, and deletes it.
 func (b *testbed) checkCopy(c madeCopy) error {
 	if c.file != "" {
 		if err := b.runCommand("ns", "create", c.namespace, "--secret", c.Token); err != nil {
@@ -190,7 +190,7 @@ func (b *testbed) checkCopy(c madeCopy) error {
 }
 
 // restoreLostWrites runs `lost restore` for the nodes that status names. It must bring back each lost key that the node which took the write
-// still has on its disk. Restores in place then undo that, so that the tenants' histories stay valid.
+// still has on its disk. Restores in place then undo that, so that the operation histories stay valid.
 func (r *episodeRun) restoreLostWrites() error {
 	b := r.bed
 	before := time.Now().Truncate(time.Millisecond)

@@ -111,7 +111,7 @@ func (a *atollCopy) client(db int) *redis.Client {
 
 // loseWrites ends the import, which can't tell lost writes from a takeover by another import.
 func (a *atollCopy) loseWrites(write func()) {
-	promoteOutdatedReplica(a.group, write)
+	failOverToOutdatedReplica(a.group, write)
 	cluster.WaitFor(a.tenant.T, a.tenant.command.ended)
 	a.tenant.command.expect(1, "repeat the command")
 	a.tenant.command = nil

@@ -28,7 +28,7 @@ const (
 	briefLifetime = copyWritePause + 10*time.Millisecond
 )
 
-// copiedTenant is a namespace with a writer, and the command that copies it. Its witnesses are keys that are created only once,
+// copiedTenant is a namespace with a writer, and the command that copies it. Its canaries are keys that are created only once,
 // so no later write repairs a change that the copy has missed.
 type copiedTenant struct {
 	*copyRound
@@ -82,10 +82,10 @@ func (c *copiedTenant) writeBatch(ctx context.Context, client *redis.Client, gen
 	defer c.writing.Unlock()
 	c.serial++
 	batch := client.Pipeline()
-	batch.Set(ctx, fmt.Sprint("witness:", c.serial), c.serial, 0)
-	batch.Del(ctx, fmt.Sprint("witness:", generator.Rand.IntN(c.serial)))
-	batch.Set(ctx, fmt.Sprint("witness:brief:", c.serial), c.serial, briefLifetime)
-	batch.Persist(ctx, fmt.Sprint("witness:brief:", c.serial-1-generator.Rand.IntN(2)))
+	batch.Set(ctx, fmt.Sprint("canary:", c.serial), c.serial, 0)
+	batch.Del(ctx, fmt.Sprint("canary:", generator.Rand.IntN(c.serial)))
+	batch.Set(ctx, fmt.Sprint("canary:brief:", c.serial), c.serial, briefLifetime)
+	batch.Persist(ctx, fmt.Sprint("canary:brief:", c.serial-1-generator.Rand.IntN(2)))
 	for _, command := range generator.Writes(2) {
 		var args []any
 		for _, word := range command {
@@ -103,34 +103,34 @@ func (c *copiedTenant) send(db int, args ...any) {
 	c.gateway.RetryUntil(fmt.Sprint("accepting ", args, " in ", c.name), func(ctx context.Context) error { return client.Do(ctx, args...).Err() })
 }
 
-func (c *copiedTenant) addWitnesses() {
+func (c *copiedTenant) addCanaries() {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	for db := range copiedDatabases {
 		c.serial++
-		c.send(db, "SET", fmt.Sprint("witness:", c.serial), c.serial)
+		c.send(db, "SET", fmt.Sprint("canary:", c.serial), c.serial)
 	}
 }
 
-// awaitWitnesses pauses the writer until the target has exactly the source's witnesses.
-func (c *copiedTenant) awaitWitnesses() {
+// awaitCanaries pauses the writer until the target has exactly the source's canaries.
+func (c *copiedTenant) awaitCanaries() {
 	c.Helper()
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	for db := range copiedDatabases {
 		c.gateway.RetryUntil(fmt.Sprintf("in sync with the copy of database %d of %s", db, c.name), func(ctx context.Context) error {
 			c.requireRunning()
-			return compareWitnesses(ctx, c.sources[db], c.copies[db])
+			return compareCanaries(ctx, c.sources[db], c.copies[db])
 		})
 	}
 }
 
-func compareWitnesses(ctx context.Context, source, target *redis.Client) error {
-	want, err := source.Keys(ctx, "witness:*").Result()
+func compareCanaries(ctx context.Context, source, target *redis.Client) error {
+	want, err := source.Keys(ctx, "canary:*").Result()
 	if err != nil {
 		return err
 	}
-	got, err := target.Keys(ctx, "witness:*").Result()
+	got, err := target.Keys(ctx, "canary:*").Result()
 	if err != nil {
 		return err
 	}
@@ -159,8 +159,8 @@ func (c *copiedTenant) kill() {
 func (c *copiedTenant) failTargetOver() {
 	c.resume()
 	c.target.loseWrites(func() {
-		c.addWitnesses()
-		c.awaitWitnesses()
+		c.addCanaries()
+		c.awaitCanaries()
 	})
 }
 
@@ -200,9 +200,9 @@ func (c *copiedTenant) flush() {
 		return
 	}
 	c.send(0, "FLUSHALL")
-	c.addWitnesses()
+	c.addCanaries()
 	if c.command != nil {
-		c.awaitWitnesses()
+		c.awaitCanaries()
 	}
 	c.operate("ns", "unflush", c.name)
 }
@@ -221,7 +221,7 @@ func (c *copiedTenant) evict() {
 	_, err := c.meta.Admin().UpdateNamespace(c.Context(), c.name, update, adminapi.WaitApplied(cluster.ReadyWait))
 	cluster.Must(c.T, err)
 	cluster.WaitFor(c.T, func() bool {
-		c.addWitnesses()
+		c.addCanaries()
 		stats, err := c.sources[0].Info(c.Context(), "stats").Result()
 		return err == nil && !strings.Contains(stats, "evicted_keys:0")
 	})
@@ -229,7 +229,7 @@ func (c *copiedTenant) evict() {
 
 // finishAndCompare finishes the copy while the writer is still running.
 func (c *copiedTenant) finishAndCompare() {
-	c.addWitnesses()
+	c.addCanaries()
 	c.batchesLeft.Store(batchesPerFinish)
 	c.target.finish()
 	c.stopWriter()
@@ -243,5 +243,5 @@ func (c *copiedTenant) finishAndCompare() {
 	if keys == 0 {
 		c.Fatalf("%s has no keys", c.name)
 	}
-	c.Logf("%s and its copy have the same %d keys, after %d writes of witnesses", c.name, keys, c.serial)
+	c.Logf("%s and its copy have the same %d keys, after %d writes of canaries", c.name, keys, c.serial)
 }

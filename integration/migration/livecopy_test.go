@@ -83,7 +83,7 @@ func (r *copyRound) play() {
 		name string
 		run  func()
 	}{
-		{"forced promotion", r.forcePromotion},
+		{"forced failover", r.forceFailover},
 		{"automatic failover", r.failOver},
 		{"failover of the target", r.forSome((*copiedTenant).failTargetOver)},
 		{"move", r.forSome((*copiedTenant).move)},
@@ -101,7 +101,7 @@ func (r *copyRound) play() {
 		r.resume()
 		for _, tenant := range r.tenants {
 			if r.rng.IntN(3) > 0 { // The others meet the next fault at once.
-				tenant.awaitWitnesses()
+				tenant.awaitCanaries()
 			}
 		}
 	}
@@ -137,7 +137,7 @@ func (r *copyRound) resume() {
 	var started []*copiedTenant
 	for _, tenant := range r.tenants {
 		if tenant.command == nil {
-			tenant.addWitnesses()
+			tenant.addCanaries()
 			tenant.batchesLeft.Store(batchesPerFault)
 			tenant.entry = nodes[r.rng.IntN(len(nodes))]
 			tenant.command = tenant.target.startCopy()
@@ -145,20 +145,20 @@ func (r *copyRound) resume() {
 		}
 	}
 	for _, tenant := range started {
-		tenant.awaitWitnesses()
+		tenant.awaitCanaries()
 	}
 }
 
-// ForcePromotion loses committed writes that the targets have already.
-func (r *copyRound) forcePromotion() {
+// forceFailover loses committed writes that the targets have already.
+func (r *copyRound) forceFailover() {
 	r.tenants[0].moveTo(r.manual.ID)
-	promoteOutdatedReplica(r.manual, func() {
+	failOverToOutdatedReplica(r.manual, func() {
 		for _, tenant := range r.tenants {
-			tenant.addWitnesses()
+			tenant.addCanaries()
 		}
 		for _, tenant := range r.tenants {
 			if tenant.command != nil && tenant.entry.Running() {
-				tenant.awaitWitnesses()
+				tenant.awaitCanaries()
 			}
 		}
 		r.wakeWriters()
@@ -184,7 +184,7 @@ func (r *copyRound) failOver() {
 		}
 	}
 	r.wakeWriters()
-	r.tenants[0].addWitnesses()
+	r.tenants[0].addCanaries()
 	if cluster.Simulated() {
 		setLinks(machinetest.Hangs)
 		group.Await("seeing another primary", func(s adminapi.GroupStatus) bool { return s.Primary != group.IDs[at] })
@@ -197,11 +197,11 @@ func (r *copyRound) failOver() {
 	group.AwaitInSync()
 }
 
-// promoteOutdatedReplica fails a group of two nodes over, and loses what is written during the call of write.
-func promoteOutdatedReplica(group *cluster.Group, write func()) {
+// failOverToOutdatedReplica fails a group of two nodes over, and loses what is written during the call of write.
+func failOverToOutdatedReplica(group *cluster.Group, write func()) {
 	at := slices.Index(group.Nodes, group.Primary())
 	primary, replica := group.Nodes[at], group.Nodes[1-at]
-	// The replica must have finished all moves into the group, or the promotion would lose whole namespaces.
+	// The replica must have finished all moves into the group, or the forced failover would lose whole namespaces.
 	token := group.CreateNamespace("marker")
 	primary.AwaitReply(token, "SET marker 1", "OK")
 	replica.AwaitReply(token, "GET marker", "1")
@@ -217,7 +217,7 @@ func promoteOutdatedReplica(group *cluster.Group, write func()) {
 			return err
 		}
 		_, err = admin.Promote(ctx, group.ID, adminapi.Promote{Target: successor, AcceptLoss: true})
-		return errors.Join(err, errors.New("the promotion has only been requested"))
+		return errors.Join(err, errors.New("the forced failover has only been requested"))
 	})
 	replica.AwaitReply(token, "SET marker 2", "OK")
 	primary.Restart()

@@ -36,7 +36,7 @@ func TestLosses(t *testing.T) {
 	}{
 		{"a primary that is cut off stops acknowledging", (*cluster).cutOffPrimary},
 		{"what only the old primary has is kept", (*cluster).onlyCopies},
-		{"a node that is behind isn't promoted", (*cluster).behind},
+		{"a node that is behind isn't made primary", (*cluster).behind},
 	} {
 		t.Run(l.name, func(t *testing.T) { l.run(c, t, token) })
 		c.heal()
@@ -162,7 +162,7 @@ func (c *cluster) count(machine int, token, prefix string, n int) int {
 }
 
 // behind makes one replica miss writes that the other replica has, and then takes the primary down. Even with AcceptLoss, the lagging
-// replica must not be promoted.
+// replica must not become the primary.
 func (c *cluster) behind(t *testing.T, token string) {
 	old := c.settledPrimary()
 	f := &trouble{cluster: c, ctx: t.Context(), victim: old.on.number}
@@ -179,8 +179,8 @@ func (c *cluster) behind(t *testing.T, token string) {
 		return r.Get(ctx, "behind:133").Err()
 	})
 	f.gone()
-	c.heardAgain(better) // the leader refuses the promotion only if the better node is live
-	promote := func(ctx context.Context, p adminapi.Promote, o ...adminapi.Option) error {
+	c.heardAgain(better) // the leader refuses the forced failover only if the better node is live
+	forceFailover := func(ctx context.Context, p adminapi.Promote, o ...adminapi.Option) error {
 		return c.admins.Try(ctx, func(ctx context.Context, a *adminapi.Client) error {
 			_, err := a.Promote(ctx, 1, p, o...)
 			return err
@@ -188,7 +188,7 @@ func (c *cluster) behind(t *testing.T, token string) {
 	}
 	refusal := ""
 	c.wait("refusal that names the better node", func(ctx context.Context) error {
-		err := promote(ctx, adminapi.Promote{Target: worse.id(), AcceptLoss: true})
+		err := forceFailover(ctx, adminapi.Promote{Target: worse.id(), AcceptLoss: true})
 		if err == nil {
 			t.Fatalf("%s leads, which lacks what %s has", worse.id(), better.id())
 		}
@@ -198,8 +198,8 @@ func (c *cluster) behind(t *testing.T, token string) {
 		return nil
 	})
 	t.Log(refusal)
-	c.wait("promotion of the best node", func(ctx context.Context) error { // a timed-out request may have taken effect
-		return promote(ctx, adminapi.Promote{AcceptLoss: true}, adminapi.WithIdempotencyKey("the-promotion-of-the-best"))
+	c.wait("forced failover to the best node", func(ctx context.Context) error { // a timed-out request may have taken effect
+		return forceFailover(ctx, adminapi.Promote{AcceptLoss: true}, adminapi.WithIdempotencyKey("failover-to-the-best"))
 	})
 	c.wait("new primary", func(ctx context.Context) error { return c.set(ctx, better.on.number, token, "after") })
 	if there := c.count(better.on.number, token, "behind:", 134); there != 134 {

@@ -223,16 +223,16 @@ func runSlowly(b *browsed, p *cluster.Process) {
 	}
 }
 
-// The usage history reports latency and execution time. This needs a real process, because both are zero in a simulation.
-func TestUsageHistoryHasTimes(t *testing.T) {
+// Past usage includes latency and execution time. This needs a real process, because both are zero in a simulation.
+func TestPastUsageHasTimes(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	p := cluster.StartServer(t)
 	b := newBrowsed(t, p, "acme")
 	b.fill("k", 2)
-	history := func(ctx context.Context) (adminapi.History, error) { return b.api.UsageHistory(ctx, b.name) }
-	cluster.AwaitAccepted(p, "having the command's time", history, func(h adminapi.History) bool {
+	pastUsage := func(ctx context.Context) (adminapi.History, error) { return b.api.UsageHistory(ctx, b.name) }
+	cluster.AwaitAccepted(p, "having the command's time", pastUsage, func(h adminapi.History) bool {
 		return slices.ContainsFunc(h.Points, func(p adminapi.HistoryPoint) bool { return p.LatencyUs > 0 && p.ExecutionMsPerSecond > 0 })
 	})
 }

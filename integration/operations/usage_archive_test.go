@@ -16,8 +16,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// historyDelay is enough simulated time for a step of the history to end, and to be copied and stored.
-const historyDelay = 35 * time.Second
+// pastUsageDelay is enough simulated time for a step of past usage to end, and to be copied and stored.
+const pastUsageDelay = 35 * time.Second
 
 // missOnce reads a key that doesn't exist.
 func missOnce(p *cluster.Process, token string) {
@@ -25,7 +25,7 @@ func missOnce(p *cluster.Process, token string) {
 	p.RetryUntil("reading", func(ctx context.Context) error { return p.Redis(token).MGet(ctx, "missing").Err() })
 }
 
-// awaitMisses waits until each period of the histories of acme, a node and the cluster has a number of misses.
+// awaitMisses waits until each period of the past usage of acme, a node and the cluster has a number of misses.
 func awaitMisses(meta *cluster.Process, node string, want uint64) {
 	meta.T.Helper()
 	admin := meta.Admin()
@@ -37,7 +37,7 @@ func awaitMisses(meta *cluster.Process, node string, want uint64) {
 		node: func(ctx context.Context, p string) (adminapi.History, error) { return admin.NodeHistory(ctx, node, p) },
 	} {
 		for _, period := range []string{"1h", "24h", "7d", "30d"} {
-			meta.RetryUntil("the history of "+subject+" for "+period, func(ctx context.Context) error {
+			meta.RetryUntil("the past usage of "+subject+" for "+period, func(ctx context.Context) error {
 				h, err := read(ctx, period)
 				var misses uint64
 				for _, p := range h.Points {
@@ -52,7 +52,7 @@ func awaitMisses(meta *cluster.Process, node string, want uint64) {
 	}
 }
 
-func TestHistoryOutlastsLeaders(t *testing.T) {
+func TestPastUsageOutlastsLeaders(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
@@ -60,7 +60,7 @@ func TestHistoryOutlastsLeaders(t *testing.T) {
 		g := c.Groups[0]
 		token := g.CreateNamespace("acme")
 		missOnce(g.Nodes[0], token)
-		time.Sleep(historyDelay)
+		time.Sleep(pastUsageDelay)
 		info, err := g.Meta.Admin().Cluster(t.Context())
 		cluster.Must(t, err)
 		leader := slices.IndexFunc(c.Metas, func(p *cluster.Process) bool { return cluster.FlagValue(p.Args, "--node-id") == info.LeaderID })
@@ -70,7 +70,7 @@ func TestHistoryOutlastsLeaders(t *testing.T) {
 
 		time.Sleep(10 * time.Second) // The data node finds the new leader.
 		missOnce(g.Nodes[0], token)
-		time.Sleep(historyDelay)
+		time.Sleep(pastUsageDelay)
 		for _, p := range survivors {
 			p.CutPower()
 		}
@@ -88,7 +88,7 @@ func TestHistoryOutlastsLeaders(t *testing.T) {
 	})
 }
 
-func TestHistoryOnABadDisk(t *testing.T) {
+func TestPastUsageOnABadDisk(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
@@ -109,7 +109,7 @@ func TestHistoryOnABadDisk(t *testing.T) {
 		}
 		g.Meta.Computer.Disk.SetFreeBytes(100 << 20)
 		missOnce(g.Nodes[0], token)
-		time.Sleep(historyDelay)
+		time.Sleep(pastUsageDelay)
 		checkWarning("less than 128 MiB free")
 		g.CreateNamespace("other")
 		g.Meta.Computer.Disk.SetUsedPercent(10)
@@ -124,14 +124,14 @@ func TestHistoryOnABadDisk(t *testing.T) {
 	})
 }
 
-func TestHistoryMarks(t *testing.T) {
+func TestPastUsageMarks(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		groups := cluster.StartGroups(t, 3, 1)
 		g, meta := groups[0], groups[0].Meta
 		tokens := map[string]string{"stays": g.CreateNamespace("stays"), "leaves": g.CreateNamespace("leaves"), "apart": groups[1].CreateNamespace("apart")}
-		meta.Promote(g.IDs[(g.AwaitInSync()+1)%3])
+		meta.SwitchOverTo(g.IDs[(g.AwaitInSync()+1)%3])
 		g.AwaitInSync()
 		meta.MoveAndWait("leaves", 2, "--force")
 		g.KillPrimary(g.AwaitInSync())
@@ -153,7 +153,7 @@ func TestHistoryMarks(t *testing.T) {
 				t.Errorf("%s has the marks %v, want %s", name, kinds, want)
 			}
 		}
-		time.Sleep(2 * historyDelay)
+		time.Sleep(2 * pastUsageDelay)
 		h, err := meta.Admin().ClusterHistory(t.Context(), "1h")
 		if err != nil || len(h.Marks) != 4 {
 			t.Fatalf("the cluster has the marks %+v, %v", h.Marks, err)

@@ -101,7 +101,7 @@ func (b *bed) watchStatus(victim, via *node, began time.Time) (check func()) {
 	}
 }
 
-// startWorkload runs a tenant of each durability through all nodes. The returned function ends that, and checks the tenants' histories.
+// startWorkload runs a tenant of each durability through all nodes. The returned function ends that, and checks their operation histories.
 func (b *bed) startWorkload() (check func()) {
 	var endpoints []workload.Endpoint
 	for _, n := range b.data {

@@ -182,7 +182,7 @@ func twoOlderDisks(o order) func(*bed) {
 		problem := b.awaitProblem(c.nodes[0], func(p adminapi.ClusterProblem) bool { return p.Code == "newer_data" })
 		command := regexp.MustCompile(`atoll group promote (1 )?` + newer.id + ` --accept-loss`).FindString(problem.Action)
 		if problem.Severity != "critical" || command == "" {
-			b.t.Fatalf("want a critical problem whose action promotes %s", newer.id)
+			b.t.Fatalf("want a critical problem whose action makes %s the primary", newer.id)
 		}
 		time.Sleep(workload.FailoverAfter) // The primary may serve until its lease ends.
 		for _, n := range c.nodes {
@@ -198,7 +198,7 @@ func twoOlderDisks(o order) func(*bed) {
 		b.retryAdmin(func(ctx context.Context, a *adminapi.Client) error {
 			status, err := a.Problems(ctx)
 			if status.Verdict == "critical" {
-				return fmt.Errorf("after the promotion, the status is %+v", status)
+				return fmt.Errorf("after the forced failover, the status is %+v", status)
 			}
 			return err
 		})

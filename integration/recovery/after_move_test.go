@@ -92,7 +92,7 @@ func TestRestoreAfterMove(t *testing.T) {
 	})
 }
 
-// failOverAfter cuts the first group's replica off from its primary while work runs, and then promotes it without force.
+// failOverAfter cuts the first group's replica off from its primary while work runs, and then makes it the primary without force.
 func (c *recoveryCluster) failOverAfter(work func()) {
 	c.Helper()
 	g := c.groups[0]

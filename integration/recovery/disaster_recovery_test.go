@@ -167,16 +167,16 @@ func TestFetchReportsWhatIsMissing(t *testing.T) {
 	})
 }
 
-// After a rollback of the data directory, log indexes are reused for other entries. The archived log of the first history
-// must not be applied to a backup of the second.
-func TestLogOfAnotherHistory(t *testing.T) {
+// After a rollback of the data directory, log indexes are reused for other entries. The log that was archived before the
+// rollback must not be applied to a backup from after it.
+func TestLogFromBeforeARollback(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		b := cluster.StartBackedUp(t)
 		b.BackUp()
 		live := b.CopyDirectory()
-		// Each history begins an epoch, whose number is a metadata revision. These changes give the first history the
+		// Each branch begins an epoch, whose number is a metadata revision. These changes give the first branch the
 		// higher epoch.
 		// They must be archived, because no time can be restored within a gap of the archive in which tokens have changed.
 		b.Restart()
@@ -197,8 +197,8 @@ func TestLogOfAnotherHistory(t *testing.T) {
 }
 
 // The cluster is lost after a rollback of its data directory, and before its next backup. The archived log continues an
-// older backup than the newest, and the two histories have given the same id to different namespaces.
-func TestNewestBackupOfAnotherHistory(t *testing.T) {
+// older backup than the newest, and the two branches have given the same id to different namespaces.
+func TestNewestBackupOfAnotherBranch(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {

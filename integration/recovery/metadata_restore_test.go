@@ -84,9 +84,9 @@ func TestRestore(t *testing.T) {
 	})
 }
 
-// TestRestoreFromBeforeAForcedPromotion restores metadata that doesn't know the data nodes' history. The nodes may join
-// and keep their data, even with --discard-data. The group continues once the operator promotes one of them.
-func TestRestoreFromBeforeAForcedPromotion(t *testing.T) {
+// TestRestoreFromBeforeAForcedFailover restores metadata that doesn't know the data nodes' history. The nodes may join
+// and keep their data, even with --discard-data. The group continues once the operator forces one of them to be primary.
+func TestRestoreFromBeforeAForcedFailover(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
@@ -97,7 +97,7 @@ func TestRestoreFromBeforeAForcedPromotion(t *testing.T) {
 		token := meta.CreateNamespace("tenant")
 		backup := filepath.Join(t.TempDir(), "backup")
 		meta.MustCLI("meta", "backup", backup)
-		meta.ForcePromotion("b")
+		meta.ForceFailover("b")
 		b.AwaitReply(token, "SET newest v", "OK")
 		a.AwaitReply(token, "GET newest", "v")
 		floor := cluster.InfoNumber(t, b, meta.AdminToken(), "view_revision") + 100 // In-sync set changes may add revisions before the kill.
@@ -117,7 +117,7 @@ func TestRestoreFromBeforeAForcedPromotion(t *testing.T) {
 				return err
 			})
 		}
-		rebuilt.ForcePromotion("b")
+		rebuilt.ForceFailover("b")
 		b.AwaitReply(token, "SET after v", "OK")
 		for _, p := range []*cluster.Process{a, b} {
 			p.AwaitReply(token, "GET newest", "v")

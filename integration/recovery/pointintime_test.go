@@ -24,8 +24,8 @@ var restoreMoments = flag.Int("restore.moments", 12, "how many moments TestResto
 // restorePoint returns cluster.MomentBetween as a value of --at.
 func restorePoint() string { return cluster.MomentBetween().Format(time.RFC3339Nano) }
 
-// history is what clients have sent to a namespace.
-type history []sentCommand
+// commandLog is what clients have sent to a namespace.
+type commandLog []sentCommand
 
 type sentCommand struct {
 	db    int
@@ -98,7 +98,7 @@ func TestRestoreAnyMoment(t *testing.T) {
 		s := cluster.StartServer(t)
 		acme, other := databases(s, s.CreateNamespace("acme")), databases(s, s.CreateNamespace("other"))
 		awaitScheduledSaves(s, 1)
-		var sent history
+		var sent commandLog
 		send := func(n int) {
 			for range n {
 				db, words := randomCommand(rnd)
@@ -145,11 +145,11 @@ func TestRestoreAnyMoment(t *testing.T) {
 }
 
 // replay sends the commands to a new namespace, and returns clients of its databases.
-func (h history) replay(p *cluster.Process, namespace string) [2]*redis.Client {
+func (sent commandLog) replay(p *cluster.Process, namespace string) [2]*redis.Client {
 	p.T.Helper()
 	ctx, token := p.T.Context(), p.CreateNamespace(namespace)
 	pipe := p.Redis(token).Pipeline()
-	for _, c := range h {
+	for _, c := range sent {
 		pipe.Do(ctx, "SELECT", c.db)
 		pipe.Do(ctx, c.words...)
 	}

@@ -20,12 +20,12 @@ import (
 
 var (
 	roundTripRounds = flag.Int("roundtrip.rounds", 1, "clusters of TestRoundTripWithMoves")
-	historySteps    = flag.Int("roundtrip.steps", 44, "steps of each history of TestRoundTripWithMoves")
+	roundTripSteps  = flag.Int("roundtrip.steps", 44, "steps of each round of TestRoundTripWithMoves")
 )
 
-// TestRoundTripWithMoves takes a namespace through a random history of writes, moves, splits, failovers that lose writes, and
+// TestRoundTripWithMoves takes a namespace through a random sequence of writes, moves, splits, failovers that lose writes, and
 // recovery commands. After each step the namespace must have the model's data. A recovery command may leave something
-// undone only if it exits non-zero and names the reason. -roundtrip.rounds sets the number of histories.
+// undone only if it exits non-zero and names the reason. -roundtrip.rounds sets the number of sequences.
 func TestRoundTripWithMoves(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -33,7 +33,7 @@ func TestRoundTripWithMoves(t *testing.T) {
 		t.Run(fmt.Sprint("round=", round), func(t *testing.T) {
 			t.Parallel()
 			simulation.Run(t, func(t *testing.T) {
-				newMoveHistory(t, rand.New(rand.NewPCG(seedtest.Seed(t), round))).play(*historySteps)
+				newMoveModel(t, rand.New(rand.NewPCG(seedtest.Seed(t), round))).play(*roundTripSteps)
 			})
 		})
 	}
@@ -42,8 +42,8 @@ func TestRoundTripWithMoves(t *testing.T) {
 // contents has the text of each key's value, as Contents returns it.
 type contents = map[string]string
 
-// moveHistory is the model of the namespace acme.
-type moveHistory struct {
+// moveModel is the model of the namespace acme.
+type moveModel struct {
 	*recoveryCluster
 	rng     *rand.Rand
 	serial  int // Makes values and names unique.
@@ -68,19 +68,19 @@ type lostWrite struct {
 	restored bool
 }
 
-func newMoveHistory(t *testing.T, rng *rand.Rand) *moveHistory {
-	h := &moveHistory{recoveryCluster: startRecoveryCluster(t, 2, 2), rng: rng}
-	g, client := &dataset.Generator{Rand: rng, Modules: []string{"json", "bloom"}, Edits: true}, h.client("acme")
+func newMoveModel(t *testing.T, rng *rand.Rand) *moveModel {
+	m := &moveModel{recoveryCluster: startRecoveryCluster(t, 2, 2), rng: rng}
+	g, client := &dataset.Generator{Rand: rng, Modules: []string{"json", "bloom"}, Edits: true}, m.client("acme")
 	dataset.Apply(t, client, append(g.Writes(sizetest.Pick(t, 20, 100)), []string{"SETRANGE", "hash:large", "1500000", "a string that is copied row by row"}))
-	h.data = dataset.Contents(t, client)
-	h.write()
-	h.noteMoment()
-	return h
+	m.data = dataset.Contents(t, client)
+	m.write()
+	m.noteMoment()
+	return m
 }
 
-// play deals the steps from a shuffled deck, so that even a short history has every kind of step. Splits begin
+// play deals the steps from a shuffled deck, so that even a short sequence has every kind of step. Splits begin
 // with the second deck.
-func (h *moveHistory) play(steps int) {
+func (m *moveModel) play(steps int) {
 	type step struct {
 		name string
 		run  func()
@@ -89,235 +89,235 @@ func (h *moveHistory) play(steps int) {
 	for i := range steps {
 		if len(deck) == 0 {
 			deck = slices.Concat(
-				slices.Repeat([]step{{"write", h.write}, {"move", h.moveAway}}, 4),
-				slices.Repeat([]step{{"ns restore", h.restoreInPlace}, {"ns restore --only", h.restoreSome}, {"lost restore", h.restoreLost}}, 2),
+				slices.Repeat([]step{{"write", m.write}, {"move", m.moveAway}}, 4),
+				slices.Repeat([]step{{"ns restore", m.restoreInPlace}, {"ns restore --only", m.restoreSome}, {"lost restore", m.restoreLost}}, 2),
 				[]step{
-					{"failover", h.failOver}, {"ns restore --into", h.restoreInto}, {"ns clone", h.cloneToOtherGroup}, {"ns unflush", h.unflush},
-					{"lost restore --overwrite", h.overwriteWithLost}, {"lost restore --into", h.copyLost},
+					{"failover", m.failOver}, {"ns restore --into", m.restoreInto}, {"ns clone", m.cloneToOtherGroup}, {"ns unflush", m.unflush},
+					{"lost restore --overwrite", m.overwriteWithLost}, {"lost restore --into", m.copyLost},
 				})
 			if i > 0 {
-				deck = append(deck, step{"split", h.split}, step{"move the last shard", h.moveLastShard}, step{"flush, split and unflush", h.flushAcrossSplit})
+				deck = append(deck, step{"split", m.split}, step{"move the last shard", m.moveLastShard}, step{"flush, split and unflush", m.flushAcrossSplit})
 			}
-			h.rng.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
+			m.rng.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
 			if i > 0 {
-				deck = slices.Insert(deck, 0, step{"split with lost writes", func() { h.failOver(); h.split() }})
+				deck = slices.Insert(deck, 0, step{"split with lost writes", func() { m.failOver(); m.split() }})
 			}
 		}
-		h.Logf("step %d, in group %d: %s", i, h.owner("acme").ID, deck[0].name)
+		m.Logf("step %d, in group %d: %s", i, m.owner("acme").ID, deck[0].name)
 		deck[0].run()
 		deck = deck[1:]
-		h.expect("acme", h.data)
-		h.noteMoment()
+		m.expect("acme", m.data)
+		m.noteMoment()
 	}
-	cluster.KillAndVerifyStores(h.groups...)
+	cluster.KillAndVerifyStores(m.groups...)
 }
 
-func (h *moveHistory) expect(namespace string, want contents) {
-	h.Helper()
-	dataset.WantContents(h.T, dataset.Contents(h.T, h.client(namespace)), want)
+func (m *moveModel) expect(namespace string, want contents) {
+	m.Helper()
+	dataset.WantContents(m.T, dataset.Contents(m.T, m.client(namespace)), want)
 }
 
 // set records that a key was written, or deleted if the value is empty.
-func (h *moveHistory) set(key, value string) {
-	if w := h.lost[key]; w != nil && !h.lostMoved {
+func (m *moveModel) set(key, value string) {
+	if w := m.lost[key]; w != nil && !m.lostMoved {
 		w.changed = true
 	}
-	if h.data[key] = value; value == "" {
-		delete(h.data, key)
+	if m.data[key] = value; value == "" {
+		delete(m.data, key)
 	}
 }
 
 // replace records that all data was replaced, in a way that ns unflush can undo.
-func (h *moveHistory) replace(data contents) {
-	for key := range h.lost {
-		h.set(key, h.data[key])
+func (m *moveModel) replace(data contents) {
+	for key := range m.lost {
+		m.set(key, m.data[key])
 	}
-	h.undo, h.data = h.data, maps.Clone(data)
+	m.undo, m.data = m.data, maps.Clone(data)
 }
 
 // writeKeys changes some keys of a small set, so that writes often meet lost writes, and returns their new values.
-func (h *moveHistory) writeKeys(client *redis.Client, count int) contents {
+func (m *moveModel) writeKeys(client *redis.Client, count int) contents {
 	written := contents{}
-	for _, n := range h.rng.Perm(10)[:count] {
-		h.serial++
-		command := []string{"SET", fmt.Sprint("hot:", n, firstSlotTag), fmt.Sprint(h.serial)}
+	for _, n := range m.rng.Perm(10)[:count] {
+		m.serial++
+		command := []string{"SET", fmt.Sprint("hot:", n, firstSlotTag), fmt.Sprint(m.serial)}
 		if n%2 == 1 {
 			command[0] = "RPUSH"
 		}
 		key := command[1]
-		if h.data[key] != "" && h.rng.IntN(3) == 0 {
-			dataset.Apply(h.T, client, [][]string{{"DEL", key}})
+		if m.data[key] != "" && m.rng.IntN(3) == 0 {
+			dataset.Apply(m.T, client, [][]string{{"DEL", key}})
 			written[key] = ""
 			continue
 		}
-		dataset.Apply(h.T, client, [][]string{command})
-		written[key] = "expiry -1, " + dataset.ValueText(h.T, client, key)
+		dataset.Apply(m.T, client, [][]string{command})
+		written[key] = "expiry -1, " + dataset.ValueText(m.T, client, key)
 	}
 	return written
 }
 
-func (h *moveHistory) write() {
-	for key, value := range h.writeKeys(h.client("acme"), 3) {
-		h.set(key, value)
+func (m *moveModel) write() {
+	for key, value := range m.writeKeys(m.client("acme"), 3) {
+		m.set(key, value)
 	}
 }
 
-func (h *moveHistory) moveAway() {
-	h.move()
-	h.lostMoved = true
+func (m *moveModel) moveAway() {
+	m.move()
+	m.lostMoved = true
 }
 
-func (h *moveHistory) split() {
-	before := h.shards("acme")
-	h.reshard(len(before) + 1 + h.rng.IntN(2))
-	h.lostMoved = h.lostMoved || h.shards("acme")[0].ID != before[0].ID
+func (m *moveModel) split() {
+	before := m.shards("acme")
+	m.reshard(len(before) + 1 + m.rng.IntN(2))
+	m.lostMoved = m.lostMoved || m.shards("acme")[0].ID != before[0].ID
 }
 
-func (h *moveHistory) moveLastShard() {
-	shards := h.shards("acme")
-	h.moveShard(shards[len(shards)-1])
+func (m *moveModel) moveLastShard() {
+	shards := m.shards("acme")
+	m.moveShard(shards[len(shards)-1])
 }
 
-func (h *moveHistory) flushAcrossSplit() {
-	cluster.Must(h.T, h.client("acme").FlushAll(h.Context()).Err())
-	h.replace(contents{})
-	h.write()
-	h.split()
-	h.unflush()
+func (m *moveModel) flushAcrossSplit() {
+	cluster.Must(m.T, m.client("acme").FlushAll(m.Context()).Err())
+	m.replace(contents{})
+	m.write()
+	m.split()
+	m.unflush()
 }
 
-func (h *moveHistory) failOver() {
-	if h.lostOn != "" {
-		h.succeed("lost", "remove", h.lostOn, "--yes")
+func (m *moveModel) failOver() {
+	if m.lostOn != "" {
+		m.succeed("lost", "remove", m.lostOn, "--yes")
 	}
-	h.lost, h.lostMoved = map[string]*lostWrite{}, false
-	h.lostOn = h.loseWrites(func(client *redis.Client) {
-		for key, value := range h.writeKeys(client, 6) {
-			h.lost[key] = &lostWrite{value: value}
+	m.lost, m.lostMoved = map[string]*lostWrite{}, false
+	m.lostOn = m.loseWrites(func(client *redis.Client) {
+		for key, value := range m.writeKeys(client, 6) {
+			m.lost[key] = &lostWrite{value: value}
 		}
 	})
 }
 
 // needLostWrites loses writes, unless some are waiting to be written back.
-func (h *moveHistory) needLostWrites() {
-	if !slices.ContainsFunc(slices.Collect(maps.Values(h.lost)), func(w *lostWrite) bool { return !w.restored }) {
-		h.failOver()
-		for range h.rng.IntN(3) {
-			h.moveAway()
-			h.write()
+func (m *moveModel) needLostWrites() {
+	if !slices.ContainsFunc(slices.Collect(maps.Values(m.lost)), func(w *lostWrite) bool { return !w.restored }) {
+		m.failOver()
+		for range m.rng.IntN(3) {
+			m.moveAway()
+			m.write()
 		}
 	}
 }
 
 // restoreLost requires that exactly the unchanged keys come back. After a move no key is known to be unchanged, and the
 // command must say so.
-func (h *moveHistory) restoreLost() {
-	h.needLostWrites()
-	code, output := h.run("lost", "restore", h.lostOn)
+func (m *moveModel) restoreLost() {
+	m.needLostWrites()
+	code, output := m.run("lost", "restore", m.lostOn)
 	left, undecided := false, false
-	for key, w := range h.lost {
+	for key, w := range m.lost {
 		switch {
 		case w.restored:
-		case h.data[key] == w.value || !w.changed && !h.lostMoved:
-			h.set(key, w.value)
+		case m.data[key] == w.value || !w.changed && !m.lostMoved:
+			m.set(key, w.value)
 			w.restored = true
 		case !strings.Contains(output, key):
-			h.Fatalf("the output doesn't name %s:\n%s", key, output)
+			m.Fatalf("the output doesn't name %s:\n%s", key, output)
 		default:
 			left, undecided = true, undecided || !w.changed
 		}
 	}
-	if refused := code == 5 && (strings.Contains(output, "has moved") || strings.Contains(output, "has been split")) && left && h.lostMoved; !refused && (code != 0 || undecided) {
-		h.Fatalf("the exit code is %d, and the namespace has moved: %t\n%s", code, h.lostMoved, output)
+	if refused := code == 5 && (strings.Contains(output, "has moved") || strings.Contains(output, "has been split")) && left && m.lostMoved; !refused && (code != 0 || undecided) {
+		m.Fatalf("the exit code is %d, and the namespace has moved: %t\n%s", code, m.lostMoved, output)
 	}
 }
 
-func (h *moveHistory) overwriteWithLost() {
-	h.needLostWrites()
-	h.succeed("lost", "restore", h.lostOn, "--overwrite")
-	for key, w := range h.lost {
+func (m *moveModel) overwriteWithLost() {
+	m.needLostWrites()
+	m.succeed("lost", "restore", m.lostOn, "--overwrite")
+	for key, w := range m.lost {
 		if !w.restored {
-			h.set(key, w.value)
+			m.set(key, w.value)
 			w.restored = true
 		}
 	}
 }
 
-func (h *moveHistory) copyLost() {
-	h.needLostWrites()
-	name, want := h.createIn(h.groups[h.rng.IntN(2)]), contents{}
-	h.succeed("lost", "restore", h.lostOn, "--namespace", "acme", "--into", name)
-	for key, w := range h.lost {
+func (m *moveModel) copyLost() {
+	m.needLostWrites()
+	name, want := m.createIn(m.groups[m.rng.IntN(2)]), contents{}
+	m.succeed("lost", "restore", m.lostOn, "--namespace", "acme", "--into", name)
+	for key, w := range m.lost {
 		want[key] = w.value
 	}
-	h.expect(name, want)
+	m.expect(name, want)
 }
 
-func (h *moveHistory) newName() string {
-	h.serial++
-	return fmt.Sprint("copy-", h.serial)
+func (m *moveModel) newName() string {
+	m.serial++
+	return fmt.Sprint("copy-", m.serial)
 }
 
-func (h *moveHistory) createIn(g *cluster.Group) (name string) {
-	name = h.newName()
-	h.tokens[name] = g.CreateNamespace(name)
+func (m *moveModel) createIn(g *cluster.Group) (name string) {
+	name = m.newName()
+	m.tokens[name] = g.CreateNamespace(name)
 	return name
 }
 
-func (h *moveHistory) noteMoment() {
-	h.moments = append(h.moments, pastMoment{restorePoint(), h.owner("acme").ID, maps.Clone(h.data)})
+func (m *moveModel) noteMoment() {
+	m.moments = append(m.moments, pastMoment{restorePoint(), m.owner("acme").ID, maps.Clone(m.data)})
 }
 
 // pickMoment returns the start of a step. It prefers one at which the other group had the namespace.
-func (h *moveHistory) pickMoment() pastMoment {
-	i, owner := 0, h.owner("acme").ID
+func (m *moveModel) pickMoment() pastMoment {
+	i, owner := 0, m.owner("acme").ID
 	for range 3 {
-		if i = h.rng.IntN(len(h.moments)); h.moments[i].group != owner {
+		if i = m.rng.IntN(len(m.moments)); m.moments[i].group != owner {
 			break
 		}
 	}
-	h.Logf("  to the start of step %d, in group %d", i, h.moments[i].group)
-	return h.moments[i]
+	m.Logf("  to the start of step %d, in group %d", i, m.moments[i].group)
+	return m.moments[i]
 }
 
-func (h *moveHistory) restoreInPlace() {
-	m := h.pickMoment()
-	h.succeed("ns", "restore", "acme", "--at", m.at)
-	h.replace(m.data)
+func (m *moveModel) restoreInPlace() {
+	moment := m.pickMoment()
+	m.succeed("ns", "restore", "acme", "--at", moment.at)
+	m.replace(moment.data)
 }
 
-func (h *moveHistory) restoreSome() {
-	m, prefix := h.pickMoment(), []string{"h", "hot:"}[h.rng.IntN(2)]
-	h.succeed("ns", "restore", "acme", "--at", m.at, "--only", prefix+"*")
-	for key, value := range m.data {
-		if strings.HasPrefix(key, prefix) && h.data[key] != value {
-			h.set(key, value)
+func (m *moveModel) restoreSome() {
+	moment, prefix := m.pickMoment(), []string{"h", "hot:"}[m.rng.IntN(2)]
+	m.succeed("ns", "restore", "acme", "--at", moment.at, "--only", prefix+"*")
+	for key, value := range moment.data {
+		if strings.HasPrefix(key, prefix) && m.data[key] != value {
+			m.set(key, value)
 		}
 	}
 }
 
-func (h *moveHistory) restoreInto() {
-	m, name := h.pickMoment(), h.newName()
-	h.tokens[name] = "the-secret-of-" + name
-	h.succeed("ns", "restore", "acme", "--at", m.at, "--into", name, "--no-token")
-	h.meta.CreateToken(name, h.tokens[name])
-	h.expect(name, m.data)
+func (m *moveModel) restoreInto() {
+	moment, name := m.pickMoment(), m.newName()
+	m.tokens[name] = "the-secret-of-" + name
+	m.succeed("ns", "restore", "acme", "--at", moment.at, "--into", name, "--no-token")
+	m.meta.CreateToken(name, m.tokens[name])
+	m.expect(name, moment.data)
 }
 
-func (h *moveHistory) cloneToOtherGroup() {
-	name := h.createIn(h.other("acme"))
-	if len(h.shards("acme")) > 1 {
-		h.succeed("ns", "clone", "acme", name, "--only", "*")
+func (m *moveModel) cloneToOtherGroup() {
+	name := m.createIn(m.other("acme"))
+	if len(m.shards("acme")) > 1 {
+		m.succeed("ns", "clone", "acme", name, "--only", "*")
 	} else {
-		h.succeed("ns", "clone", "acme", name)
+		m.succeed("ns", "clone", "acme", name)
 	}
-	h.expect(name, h.data)
+	m.expect(name, m.data)
 }
 
-func (h *moveHistory) unflush() {
-	if h.undo == nil {
-		h.restoreInPlace()
+func (m *moveModel) unflush() {
+	if m.undo == nil {
+		m.restoreInPlace()
 	}
-	h.succeed("ns", "unflush", "acme")
-	h.replace(h.undo)
+	m.succeed("ns", "unflush", "acme")
+	m.replace(m.undo)
 }

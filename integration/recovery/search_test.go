@@ -27,23 +27,23 @@ func TestSearchThroughFaults(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.TolerateStalls(t)
-	h := &searchHistory{recoveryCluster: startRecoveryCluster(t, 2, 2)}
-	h.work = searchtest.Workload{TB: t, Rand: rand.New(rand.NewPCG(seedtest.Seed(t), 0)), Keys: 3500}
-	h.connect(h.owner("acme").Primary())
-	h.work.CreateIndexes()
-	for range 2 * h.work.Keys {
-		h.work.Do(h.work.NewDocument()...)
+	b := &searchBed{recoveryCluster: startRecoveryCluster(t, 2, 2)}
+	b.work = searchtest.Workload{TB: t, Rand: rand.New(rand.NewPCG(seedtest.Seed(t), 0)), Keys: 3500}
+	b.connect(b.owner("acme").Primary())
+	b.work.CreateIndexes()
+	for range 2 * b.work.Keys {
+		b.work.Do(b.work.NewDocument()...)
 	}
-	steps := slices.Repeat([]func(){h.killPrimary, h.failOver, h.move, h.move, h.restore}, *searchRounds)
-	for _, i := range h.work.Rand.Perm(len(steps)) {
+	steps := slices.Repeat([]func(){b.killPrimary, b.failOver, b.move, b.move, b.restore}, *searchRounds)
+	for _, i := range b.work.Rand.Perm(len(steps)) {
 		t.Log("step", i%5)
-		h.work.Must("FT.DROPINDEX", []string{searchtest.HashIndex, searchtest.JSONIndex}[h.work.Rand.IntN(2)])
-		h.work.CreateIndexes()
-		h.work.Must("WAIT", "1", "0")
-		h.underWrites(steps[i])
-		h.checkAllNodes()
+		b.work.Must("FT.DROPINDEX", []string{searchtest.HashIndex, searchtest.JSONIndex}[b.work.Rand.IntN(2)])
+		b.work.CreateIndexes()
+		b.work.Must("WAIT", "1", "0")
+		b.underWrites(steps[i])
+		b.checkAllNodes()
 	}
-	cluster.KillAndVerifyStores(h.groups...)
+	cluster.KillAndVerifyStores(b.groups...)
 }
 
 // TestPendingIndexUpdatesThroughFaults begins each step right after the deletion of a document whose index rows take many transactions.
@@ -52,33 +52,33 @@ func TestPendingIndexUpdatesThroughFaults(t *testing.T) {
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	const indexes = 6
-	h := &searchHistory{recoveryCluster: startRecoveryCluster(t, 2, 2), work: searchtest.Workload{TB: t}}
-	h.connect(h.owner("acme").Primary())
+	b := &searchBed{recoveryCluster: startRecoveryCluster(t, 2, 2), work: searchtest.Workload{TB: t}}
+	b.connect(b.owner("acme").Primary())
 	for i := range indexes {
-		h.work.Must("FT.CREATE", fmt.Sprint(i), "PREFIX", "1", "large", "SCHEMA", "tags", "TAG")
+		b.work.Must("FT.CREATE", fmt.Sprint(i), "PREFIX", "1", "large", "SCHEMA", "tags", "TAG")
 	}
 	var tags strings.Builder
 	for i := range 40_000 {
 		fmt.Fprint(&tags, i, ",")
 	}
-	for _, step := range []func(){func() {}, h.killPrimary, h.failOver, h.move, h.restore} {
-		h.connect(h.owner("acme").Primary())
-		h.work.Must("HSET", "large", "tags", tags.String())
-		h.work.Must("WAIT", "1", "0")
-		h.work.Must("DEL", "large")
-		h.work.Must("WAIT", "1", "0")
+	for _, step := range []func(){func() {}, b.killPrimary, b.failOver, b.move, b.restore} {
+		b.connect(b.owner("acme").Primary())
+		b.work.Must("HSET", "large", "tags", tags.String())
+		b.work.Must("WAIT", "1", "0")
+		b.work.Must("DEL", "large")
+		b.work.Must("WAIT", "1", "0")
 		step()
-		h.client("acme")
-		for _, node := range h.owner("acme").Nodes {
-			h.connect(node)
-			cluster.WaitFor(t, func() bool { return h.work.Do("SET", "other:mark", "x")[0] == "OK" })
-			if got := h.work.Must("FT.SEARCH", fmt.Sprint(indexes-1), "@tags:{9999}", "NOCONTENT"); got[0] != "0" {
+		b.client("acme")
+		for _, node := range b.owner("acme").Nodes {
+			b.connect(node)
+			cluster.WaitFor(t, func() bool { return b.work.Do("SET", "other:mark", "x")[0] == "OK" })
+			if got := b.work.Must("FT.SEARCH", fmt.Sprint(indexes-1), "@tags:{9999}", "NOCONTENT"); got[0] != "0" {
 				t.Errorf("a query finds %q", got)
 			}
 		}
-		cluster.WaitFor(t, func() bool { return h.work.Info(fmt.Sprint(indexes-1), "total_index_memory_sz_mb") == "0" })
+		cluster.WaitFor(t, func() bool { return b.work.Info(fmt.Sprint(indexes-1), "total_index_memory_sz_mb") == "0" })
 	}
-	cluster.KillAndVerifyStores(h.groups...)
+	cluster.KillAndVerifyStores(b.groups...)
 }
 
 // TestLargeDropThroughFaults sends FT.DROPINDEX DD through a replica, and interrupts its steps. The tenant's settings stay too.
@@ -88,60 +88,60 @@ func TestLargeDropThroughFaults(t *testing.T) {
 	cluster.TolerateStalls(t)
 	const batches, batchKeys = 25, 1000
 	const fill = "for i = 1, ARGV[2] do redis.call('HSET', 'doc:' .. ARGV[1] .. ':' .. i .. string.rep('x', 4000), 'n', i) end return 1"
-	h := &searchHistory{recoveryCluster: startRecoveryCluster(t, 2, 2), work: searchtest.Workload{TB: t}}
-	h.connect(h.owner("acme").Primary())
-	h.work.Must("FT.CONFIG", "SET", "DEFAULT_DIALECT", "3")
-	for _, fault := range []func(){func() {}, h.killPrimary, h.move} {
-		h.work.Must("FT.CREATE", "i", "PREFIX", "1", "doc:", "SCHEMA", "n", "NUMERIC")
+	b := &searchBed{recoveryCluster: startRecoveryCluster(t, 2, 2), work: searchtest.Workload{TB: t}}
+	b.connect(b.owner("acme").Primary())
+	b.work.Must("FT.CONFIG", "SET", "DEFAULT_DIALECT", "3")
+	for _, fault := range []func(){func() {}, b.killPrimary, b.move} {
+		b.work.Must("FT.CREATE", "i", "PREFIX", "1", "doc:", "SCHEMA", "n", "NUMERIC")
 		for batch := range batches {
-			h.work.Must("EVAL", fill, "0", fmt.Sprint(batch), fmt.Sprint(batchKeys))
+			b.work.Must("EVAL", fill, "0", fmt.Sprint(batch), fmt.Sprint(batchKeys))
 		}
-		h.work.Must("WAIT", "1", "0")
-		group := h.owner("acme")
-		client := cluster.OpenSession(t, group.Nodes[1-slices.Index(group.Nodes, group.Primary())], h.tokens["acme"])
+		b.work.Must("WAIT", "1", "0")
+		group := b.owner("acme")
+		client := cluster.OpenSession(t, group.Nodes[1-slices.Index(group.Nodes, group.Primary())], b.tokens["acme"])
 		cluster.Must(t, client.Send("FT.DROPINDEX", "i", "DD"))
-		cluster.WaitFor(t, func() bool { return h.work.Must("DBSIZE")[0] != fmt.Sprint(batches*batchKeys) })
-		t.Log("keys before the fault:", h.work.Must("DBSIZE"))
+		cluster.WaitFor(t, func() bool { return b.work.Must("DBSIZE")[0] != fmt.Sprint(batches*batchKeys) })
+		t.Log("keys before the fault:", b.work.Must("DBSIZE"))
 		fault()
 		reply, err := client.Reply()
 		t.Log(reply, err)
-		h.client("acme")
-		h.connect(h.owner("acme").Primary())
+		b.client("acme")
+		b.connect(b.owner("acme").Primary())
 		if err != nil || strings.HasPrefix(reply[0], "-MAYBE ") {
-			h.work.Do("FT.DROPINDEX", "i", "DD")
+			b.work.Do("FT.DROPINDEX", "i", "DD")
 		}
-		got := slices.Concat(h.work.Must("KEYS", "doc:*"), h.work.Do("FT.INFO", "i"), h.work.Must("FT.CONFIG", "GET", "DEFAULT_DIALECT"))
+		got := slices.Concat(b.work.Must("KEYS", "doc:*"), b.work.Do("FT.INFO", "i"), b.work.Must("FT.CONFIG", "GET", "DEFAULT_DIALECT"))
 		if want := []string{"-Unknown index name", "DEFAULT_DIALECT", "3"}; !slices.Equal(got, want) {
 			t.Fatalf("after the reply %q: got %.40q, want %q", reply, got[:min(len(got), 5)], want)
 		}
 	}
-	cluster.KillAndVerifyStores(h.groups...)
+	cluster.KillAndVerifyStores(b.groups...)
 }
 
-type searchHistory struct {
+type searchBed struct {
 	*recoveryCluster
 	work searchtest.Workload
 }
 
-func (h *searchHistory) connect(node *cluster.Process) {
-	c := cluster.OpenSession(h.T, node, h.tokens["acme"])
-	h.work.Do = func(args ...string) []string {
+func (b *searchBed) connect(node *cluster.Process) {
+	c := cluster.OpenSession(b.T, node, b.tokens["acme"])
+	b.work.Do = func(args ...string) []string {
 		reply, err := c.Do(args...)
-		cluster.Must(h.T, err)
+		cluster.Must(b.T, err)
 		return reply
 	}
 }
 
 // underWrites runs a step while a client writes, until it has finished or has lost its connection.
-func (h *searchHistory) underWrites(step func()) {
-	c := cluster.OpenSession(h.T, h.owner("acme").Primary(), h.tokens["acme"])
+func (b *searchBed) underWrites(step func()) {
+	c := cluster.OpenSession(b.T, b.owner("acme").Primary(), b.tokens["acme"])
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	writer.Go(func() {
 		for i := range 1000 {
-			write := h.work.Write()
+			write := b.work.Write()
 			if i%20 == 0 {
-				write = h.work.ExpiringWrite()
+				write = b.work.ExpiringWrite()
 			}
 			if _, err := c.Do(write...); err != nil {
 				return
@@ -152,33 +152,33 @@ func (h *searchHistory) underWrites(step func()) {
 	step()
 }
 
-func (h *searchHistory) killPrimary() {
-	primary := h.owner("acme").Primary()
+func (b *searchBed) killPrimary() {
+	primary := b.owner("acme").Primary()
 	primary.Kill()
 	primary.Restart()
 }
 
-func (h *searchHistory) failOver() {
-	node := h.loseWrites(func(c *redis.Client) { cluster.Must(h.T, c.HSet(h.Context(), "doc:lost", "tags", "red").Err()) })
-	h.succeed("lost", "restore", node, "--overwrite")
-	h.succeed("lost", "remove", node, "--yes")
+func (b *searchBed) failOver() {
+	node := b.loseWrites(func(c *redis.Client) { cluster.Must(b.T, c.HSet(b.Context(), "doc:lost", "tags", "red").Err()) })
+	b.succeed("lost", "restore", node, "--overwrite")
+	b.succeed("lost", "remove", node, "--yes")
 }
 
-func (h *searchHistory) restore() {
-	h.succeed("ns", "restore", "acme", "--at", restorePoint())
+func (b *searchBed) restore() {
+	b.succeed("ns", "restore", "acme", "--at", restorePoint())
 }
 
 // checkAllNodes leaves the workload connected to the last node, which may be a replica.
-func (h *searchHistory) checkAllNodes() {
-	h.client("acme")
+func (b *searchBed) checkAllNodes() {
+	b.client("acme")
 	time.Sleep(2 * searchtest.ShortTTL * time.Millisecond)
-	for _, node := range h.owner("acme").Nodes {
-		h.connect(node)
+	for _, node := range b.owner("acme").Nodes {
+		b.connect(node)
 		// After a write of its own, a replica's session sees all earlier writes.
-		cluster.WaitFor(h.T, func() bool { return h.work.Do("SET", "other:mark", "x")[0] == "OK" })
-		cluster.WaitFor(h.T, func() bool {
-			return h.work.Info(searchtest.HashIndex, "indexing") == "0" && h.work.Info(searchtest.JSONIndex, "indexing") == "0"
+		cluster.WaitFor(b.T, func() bool { return b.work.Do("SET", "other:mark", "x")[0] == "OK" })
+		cluster.WaitFor(b.T, func() bool {
+			return b.work.Info(searchtest.HashIndex, "indexing") == "0" && b.work.Info(searchtest.JSONIndex, "indexing") == "0"
 		})
-		h.work.Check(30)
+		b.work.Check(30)
 	}
 }

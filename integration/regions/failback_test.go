@@ -183,7 +183,7 @@ var eventsApart = []struct {
 		b.set(b.East, b.shop, "meanwhile")
 		b.East.Start()
 	}},
-	{name: "forced promotion", happen: forceEasternPromotion},
+	{name: "forced failover", happen: forceEasternFailover},
 	{name: "move", keepsSave: true, happen: func(b *failbackBed) { b.run(b.east, "ns move shop --to 2 --force") }},
 	{name: "split", keepsSave: true, happen: func(b *failbackBed) { b.east.Reshard("shop", 2, 1, 1) }},
 	{name: "new node", happen: func(b *failbackBed) {
@@ -196,7 +196,7 @@ var eventsApart = []struct {
 	}},
 }
 
-func forceEasternPromotion(b *failbackBed) {
+func forceEasternFailover(b *failbackBed) {
 	b.east.DisableFailover()
 	b.Groups[0].Primary().Kill()
 	survivor := b.East.Data()[slices.IndexFunc(b.East.Data(), (*cluster.Process).Running)]
@@ -259,7 +259,7 @@ func TestFailbackOfLostRecords(t *testing.T) {
 	runFailback(t, "replication history", cluster.Shape{Groups: []int{3}}, func(b *failbackBed) {
 		b.Cut()
 		b.promote()
-		forceEasternPromotion(b)
+		forceEasternFailover(b)
 		b.set(b.East, b.shop, "eastern")
 		b.East.Kill() // The nodes must join with a history id that the service doesn't know.
 		b.Heal()

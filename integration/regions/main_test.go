@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 			"TestOlderDisks/before_a_switch,one_server,all,east",
 			"TestPromotion/separate_cut",
 			"TestPromotionAfterACrash/west-meta-1_made_the_plan",
-			"TestPromotionAmidASwitch/west_promote",
+			"TestPromotionAmidASwitch/west_add-voter",
 			"TestPromotionCorners/amid_a_full_sync",
 			"TestPromotionRefusals/nothing_changes",
 			"TestPromotionTearsNoTransaction/100ms",

@@ -136,7 +136,7 @@ func lastReply(t *testing.T, addr, token, lines string) (reply string) {
 	return reply
 }
 
-// After a failback, the history and the audit log tell what has happened.
+// After a failback, the charts and the audit log tell what has happened.
 func TestRecordsOfAPromotion(t *testing.T) {
 	for layout, shape := range standbyShapes {
 		t.Run(layout, func(t *testing.T) {
@@ -174,9 +174,9 @@ func checkPromotionIsMarked(b *failbackBed, meta *cluster.Process) {
 	tenant, err := cluster.NewAdminClient(meta.HTTPAddr, b.shop)
 	cluster.Must(b.T, err)
 	defer tenant.Close()
-	history, err := tenant.UsageHistory(b.T.Context(), "shop")
+	usage, err := tenant.UsageHistory(b.T.Context(), "shop")
 	cluster.Must(b.T, err)
-	if !slices.ContainsFunc(history.Marks, func(m adminapi.HistoryMark) bool { return m == adminapi.HistoryMark{At: m.At, Kind: "promotion"} }) {
-		b.T.Errorf("a tenant has the marks %+v", history.Marks)
+	if !slices.ContainsFunc(usage.Marks, func(m adminapi.HistoryMark) bool { return m == adminapi.HistoryMark{At: m.At, Kind: "promotion"} }) {
+		b.T.Errorf("a tenant has the marks %+v", usage.Marks)
 	}
 }

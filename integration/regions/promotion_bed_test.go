@@ -139,7 +139,7 @@ func (b *promotionBed) countLines(nodes []*cluster.Process, text string) (count 
 // forcePrimary makes a node the primary of its group, after the promotion of the west.
 func (b *promotionBed) forcePrimary(groupID int, p *cluster.Process) {
 	b.T.Helper()
-	p.RetryUntil("the forced promotion", func(context.Context) error {
+	p.RetryUntil("the forced failover", func(context.Context) error {
 		if _, stderr, err := b.West.Metas[0].CLI("group", "promote", fmt.Sprint(groupID), cluster.FlagValue(p.Args, "--node-id"), "--accept-loss"); err != nil {
 			return fmt.Errorf("%w: %s", err, stderr)
 		}

@@ -68,7 +68,7 @@ func forkByFailover(b *forkBed, shape cluster.Shape) {
 		cluster.SetLinks(nodes[:1], nodes[1:], machinetest.Works)
 		b.loser.Start()
 	}
-	b.leadAgain = func() { b.meta.Promote(cluster.FlagValue(b.loser.Args, "--node-id")) }
+	b.leadAgain = func() { b.meta.SwitchOverTo(cluster.FlagValue(b.loser.Args, "--node-id")) }
 }
 
 func forkByForce(b *forkBed, shape cluster.Shape) {
@@ -115,7 +115,7 @@ func (b *forkBed) backUp() {
 	}
 }
 
-// fork writes the history. Unless winnerArchives is set, the backup destination is out of reach while the winner leads.
+// fork writes through the loser and the winner. Unless winnerArchives is set, the backup destination is out of reach while the winner leads.
 func (b *forkBed) fork(winnerArchives bool) {
 	b.token = b.meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "shop", Durability: "async"})
 	b.backUp()

@@ -64,7 +64,7 @@ var switchMoments = map[string]string{
 	"in-sync":   "too few current nodes",
 	"primaries": "is changing its primary",
 	"voters":    "are becoming the voters",
-	"promote":   "making a metadata node a voter",
+	"add-voter": "making a metadata node a voter",
 	"transfer":  "transferring the leadership to another region",
 	"demote":    "making a metadata node a non-voter",
 	"finish":    "is leaving the in-sync sets",
@@ -114,7 +114,7 @@ func TestSwitchContinuesAfterAFault(t *testing.T) {
 }
 
 func TestSwitchIsAborted(t *testing.T) {
-	for _, moment := range []string{"in-sync", "primaries", "voters", "promote", "transfer"} {
+	for _, moment := range []string{"in-sync", "primaries", "voters", "add-voter", "transfer"} {
 		simulateSwitch(t, moment, cluster.Shape{Groups: []int{2}, Metas: 3}, func(b switchBed) {
 			stop := b.countUp(b.East.Groups[0][0], 1, "async")
 			mustSwitch(b.Metas[0], "west", "--no-wait")

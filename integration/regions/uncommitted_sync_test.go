@@ -85,11 +85,11 @@ func TestFullSyncHidesUncommittedWrites(t *testing.T) {
 }
 
 // If the other nodes are gone for good, an operator can still go on from that copy.
-func TestUncommittedFullSyncCanBePromoted(t *testing.T) {
+func TestUncommittedFullSyncCanBecomePrimary(t *testing.T) {
 	sizetest.LongOnly(t)
 	runUncommittedSync(t, "group", func(b *uncommittedBed) {
 		b.restartAlone()
-		b.east.RetryUntil("promoting the node", func(context.Context) error {
+		b.east.RetryUntil("forcing the node to be primary", func(context.Context) error {
 			if _, stderr, err := b.east.CLI("group", "promote", "west-data-1", "--accept-loss", "--insist"); err != nil {
 				return fmt.Errorf("%w: %s", err, stderr)
 			}

@@ -36,7 +36,7 @@ func TestUpgradeWithBackups(t *testing.T) {
 	meta.MustCLI("backup", "schedule", "--to", place, "--keep", "3", "--keep-daily", "0", "--keep-weekly", "0")
 	for turn, i := range []int{1, 0, 1, 0} {
 		id, other := fmt.Sprint("data-", i), data[1-i]
-		meta.PromoteWithRetries(id)
+		meta.SwitchOverWithRetries(id)
 		other.Stop()
 		meta.RetryUntil(id+" makes the backups", func(ctx context.Context) error {
 			all, err := meta.Admin().Backups(ctx)

@@ -56,7 +56,7 @@ type storedForm struct {
 func (r release) forms() []storedForm {
 	forms := []storedForm{{"stopped", openServer}, {"killed", openServer}, {"save", openSave}, {"backup", openBackup}, {"cluster", openCluster}}
 	if r.format >= 5 {
-		forms = append(forms, []storedForm{{"regions", openRegions}, {"history", openHistory}, {"export", openExport}, {"held", openHeld}}...)
+		forms = append(forms, []storedForm{{"regions", openRegions}, {"history", openPastUsage}, {"export", openExport}, {"held", openHeld}}...)
 	}
 	return forms
 }

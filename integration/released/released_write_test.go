@@ -61,7 +61,7 @@ func writeData(t *testing.T, r release) {
 	record("cluster", writeCluster)
 	if r.format >= 5 {
 		record("regions", writeRegions)
-		record("history", writeHistory)
+		record("history", writePastUsage)
 		record("export", writeExport)
 		record("held", writeHeld)
 	}

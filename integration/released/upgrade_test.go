@@ -303,7 +303,7 @@ func upgradeFrom(t *testing.T, old string, format uint64) {
 		m.upgrade(m.meta[2])
 		m.waitsFor(m.meta[2], "data-0", "data-1")
 		m.upgrade(m.data[1])
-		m.meta[0].PromoteWithRetries("data-1")
+		m.meta[0].SwitchOverWithRetries("data-1")
 		m.waitsFor(m.meta[1], "data-0")
 		m.upgrade(m.data[0])
 		m.finish(old)
@@ -312,7 +312,7 @@ func upgradeFrom(t *testing.T, old string, format uint64) {
 		t.Parallel()
 		m := newMixed(t, old, format)
 		m.upgrade(m.data[0])
-		m.meta[0].PromoteWithRetries("data-1")
+		m.meta[0].SwitchOverWithRetries("data-1")
 		m.check()
 		m.upgrade(m.data[1])
 		for _, p := range m.meta {

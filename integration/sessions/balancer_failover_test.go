@@ -69,7 +69,7 @@ func TestBalancedTLSClientFollowsAMove(t *testing.T) {
 		for step, change := range []func(){
 			func() {},
 			func() { groups[0].Meta.MoveAndWait("acme", 2) },
-			func() { groups[0].Meta.Promote(groups[1].IDs[1]) },
+			func() { groups[0].Meta.SwitchOverTo(groups[1].IDs[1]) },
 		} {
 			change()
 			cluster.Must(t, c.Incr(t.Context(), "n").Err())

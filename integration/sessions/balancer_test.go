@@ -53,7 +53,7 @@ func (g *balancedGroup) openAll(t *testing.T, pairs ...string) (list []cluster.S
 // switchOver makes the next node the primary.
 func (g *balancedGroup) switchOver() {
 	g.primary = (g.AwaitInSync() + 1) % len(g.Nodes)
-	g.Meta.Promote(g.IDs[g.primary])
+	g.Meta.SwitchOverTo(g.IDs[g.primary])
 }
 
 // awaitNamed waits until the primary has n sessions with the name.

@@ -65,7 +65,7 @@ func TestClusterSlotsFollowReplicas(t *testing.T) {
 			})
 		}
 		for _, to := range []int{1, 0} {
-			meta.Promote(shard.IDs[to])
+			meta.SwitchOverTo(shard.IDs[to])
 			shard.AwaitInSync()
 		}
 		load.Stop()

@@ -84,9 +84,9 @@ func (c *pushedClient) run(lines ...string) (reply string) {
 // heard waits until node p has applied all of the primary's writes, and returns the pushes received since the last call, sorted.
 func (c *pushedClient) heard(primary, p *cluster.Process, token string) string {
 	c.t.Helper()
-	n, err := primary.Do(c.t.Context(), token, "INCR", "fence")
+	n, err := primary.Do(c.t.Context(), token, "INCR", "marker")
 	cluster.Must(c.t, err)
-	p.AwaitReply(token, "GET fence", fmt.Sprint(n))
+	p.AwaitReply(token, "GET marker", fmt.Sprint(n))
 	c.run("PING")
 	pushes := slices.Compact(slices.Sorted(slices.Values(c.pushes)))
 	c.pushes = nil

@@ -11,7 +11,7 @@ import (
 )
 
 // TestKeyspaceEvents turns notifications on with a tenant's token, through a replica. Subscribers on every node then
-// get exactly one event for each write and expiry, after it is visible. This also holds after a promotion and a
+// get exactly one event for each write and expiry, after it is visible. This also holds after a switchover and a
 // restart.
 func TestKeyspaceEvents(t *testing.T) {
 	sizetest.MediumOrLong(t)
@@ -26,8 +26,8 @@ func TestKeyspaceEvents(t *testing.T) {
 			n.RequireReplies(other, "CONFIG GET notify-keyspace-events", "map[notify-keyspace-events:]")
 		}
 		checkEventsEverywhere(t, "first", nodes, token)
-		server.Promote(server.AwaitNodeID(replica))
-		checkEventsEverywhere(t, "promoted", nodes, token)
+		server.SwitchOverTo(server.AwaitNodeID(replica))
+		checkEventsEverywhere(t, "switched", nodes, token)
 		replica.Stop()
 		replica.Restart()
 		checkEventsEverywhere(t, "restarted", nodes, token)

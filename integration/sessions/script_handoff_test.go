@@ -38,8 +38,8 @@ func startScriptSite(t *testing.T) *scriptSite {
 	return newScriptSite(t, cluster.Start(t, cluster.Shape{Groups: []int{3, 2}}))
 }
 
-func (s *scriptSite) promote(p *cluster.Process) {
-	s.meta.PromoteWithRetries(cluster.FlagValue(p.Args, "--node-id"))
+func (s *scriptSite) switchOver(p *cluster.Process) {
+	s.meta.SwitchOverWithRetries(cluster.FlagValue(p.Args, "--node-id"))
 }
 
 func (s *scriptSite) moveAll(group int) {
@@ -109,10 +109,10 @@ func scriptChanges() map[string]scriptChange {
 	return map[string]scriptChange{
 		"move": {first: func(s *scriptSite) { s.moveAll(2) }, second: func(s *scriptSite) { s.moveAll(1) }},
 		"switchover": {
-			first: func(s *scriptSite) { s.promote(s.others[0]) }, second: func(s *scriptSite) { s.promote(s.primary) },
+			first: func(s *scriptSite) { s.switchOver(s.others[0]) }, second: func(s *scriptSite) { s.switchOver(s.primary) },
 		},
 		"split away":     {first: func(s *scriptSite) { s.splitAll(2, 2) }, second: func(s *scriptSite) { s.splitAll(4, 1) }},
-		"split in place": {first: func(s *scriptSite) { s.splitAll(2, 1, 2) }, second: func(s *scriptSite) { s.promote(s.others[1]) }},
+		"split in place": {first: func(s *scriptSite) { s.splitAll(2, 1, 2) }, second: func(s *scriptSite) { s.switchOver(s.others[1]) }},
 		"drain": {
 			first:  func(s *scriptSite) { s.moveAll(2) },
 			second: func(s *scriptSite) { s.meta.MustCLI("group", "drain", "2") },
@@ -120,13 +120,13 @@ func scriptChanges() map[string]scriptChange {
 		"shutdown": {stopsPrimary: true, first: func(s *scriptSite) { s.primary.Stop() }, second: func(s *scriptSite) { s.moveAll(2) }},
 		"several in a row": {
 			first: func(s *scriptSite) {
-				s.promote(s.others[0])
-				s.promote(s.others[1])
+				s.switchOver(s.others[0])
+				s.switchOver(s.others[1])
 				s.moveAll(2)
 			},
 			second: func(s *scriptSite) {
 				s.moveAll(1)
-				s.promote(s.primary)
+				s.switchOver(s.primary)
 			},
 		},
 		"restore in place": {first: (*scriptSite).restoreAll, second: (*scriptSite).restoreAll},
@@ -214,7 +214,7 @@ func TestScriptsLoadedAfterSwitchover(t *testing.T) {
 	simulation.Run(t, func(t *testing.T) {
 		s := startScriptSite(t)
 		pool := s.addPool("proxied", s.Groups[1].Nodes[0].RESPAddr)
-		s.promote(s.others[0])
+		s.switchOver(s.others[0])
 		s.Groups[0].AwaitInSync()
 		added := pool.connect()
 		pool.load(added, "new")
@@ -247,10 +247,10 @@ func TestScriptsLoadedDuringChanges(t *testing.T) {
 				}
 			})
 		}
-		s.promote(s.others[0])
+		s.switchOver(s.others[0])
 		s.moveAll(2)
 		s.moveAll(1)
-		s.promote(s.primary)
+		s.switchOver(s.primary)
 		s.splitAll(2, 2)
 	})
 }
@@ -309,7 +309,7 @@ func TestLostScriptsCloseConnections(t *testing.T) {
 		"flush and crash": func(s *scriptSite) {
 			pool := s.addPool("flushed", s.primary.BalancerAddr)
 			pool.load(pool.loader, "loaded")
-			s.promote(s.others[0])
+			s.switchOver(s.others[0])
 			pool.loader.Expect("SCRIPT FLUSH", "OK")
 			cluster.OpenSession(s.t, s.primary, pool.token).Await("SCRIPT EXISTS "+pool.sha("loaded"), "0")
 			s.Groups[0].KillPrimary(s.Groups[0].AwaitInSync())

@@ -84,7 +84,7 @@ func TestSubscribersFollowShards(t *testing.T) {
 		during("a second split within the group", func() { meta.Reshard("acme", 4, 1) })
 		during("a move of slot 0", func() { moveFirstShard(t, meta, "acme", 2) })
 		during("a split that moves slot 0", func() { meta.Reshard("acme", 8, 1) })
-		during("a switchover", func() { meta.Promote(groups[0].IDs[replica]) })
+		during("a switchover", func() { meta.SwitchOverTo(groups[0].IDs[replica]) })
 	})
 }
 

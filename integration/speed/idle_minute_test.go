@@ -77,7 +77,7 @@ func boundedRuns(block string) int {
 	if !strings.Contains(block, "/metadata/internal/usage/pastusage/recorder.go:") {
 		return 0
 	}
-	// A minute has two of history.Step, and tracked is history.TrackedMax.
+	// A minute has two of pastusage.Step, and tracked is pastusage.TrackedMax.
 	const steps, resolutions, tracked = 2, 3, 1000
 	return steps * resolutions * (resolutions - 1) * tracked
 }

@@ -36,8 +36,8 @@ func testSpeedLiveData(t *testing.T) {
 			return strings.Fields(fmt.Sprintf(format, liveDocuments+i-pastDocuments))
 		}
 	}
-	w := table(t, "history\tquery\tµs before\tµs after\tratio (goal: 3)\tthe first query afterwards")
-	for _, history := range []struct {
+	w := table(t, "past writes\tquery\tµs before\tµs after\tratio (goal: 3)\tthe first query afterwards")
+	for _, past := range []struct {
 		name     string
 		commands int
 		command  func(i int) []string
@@ -65,13 +65,13 @@ func testSpeedLiveData(t *testing.T) {
 		for _, query := range queries {
 			before = append(before, median(measure(query)))
 		}
-		server.pipeline(t, history.commands, history.command)
+		server.pipeline(t, past.commands, past.command)
 		awaitIdle(t, p.PID())
 		for i, query := range queries {
 			times := measure(query)
 			first := times[0]
 			after := median(times)
-			fmt.Fprintf(w, "%s\t%s\t%.0f\t%.0f\t%.1f\t%.0f\n", history.name, query, before[i], after, after/before[i], first)
+			fmt.Fprintf(w, "%s\t%s\t%.0f\t%.0f\t%.1f\t%.0f\n", past.name, query, before[i], after, after/before[i], first)
 		}
 		p.Kill()
 	}

@@ -104,9 +104,9 @@ func (g *Group) KillPrimary(primary int) int {
 	return g.Await("seeing another primary", func(s adminapi.GroupStatus) bool { return !slices.Contains(s.InSync, g.IDs[primary]) })
 }
 
-// Promote waits until a data node is in sync, and makes it the primary with a single `atoll group promote`. A test
+// SwitchOverTo waits until a data node is in sync, and makes it the primary with a single `atoll group promote`. A test
 // of real processes must have called TolerateStalls.
-func (p *Process) Promote(id string) {
+func (p *Process) SwitchOverTo(id string) {
 	p.T.Helper()
 	admin := p.Admin()
 	group, arg := p.groupOfNode(id)
@@ -123,9 +123,9 @@ func (p *Process) Promote(id string) {
 	p.MustCLI("group", "promote", arg, id)
 }
 
-// PromoteWithRetries makes a data node the primary in a cluster whose timeouts can't be lengthened, such as one with
+// SwitchOverWithRetries makes a data node the primary in a cluster whose timeouts can't be lengthened, such as one with
 // binaries of earlier releases. It retries, since a switchover in such a cluster fails if a node stalls for a second.
-func (p *Process) PromoteWithRetries(id string) {
+func (p *Process) SwitchOverWithRetries(id string) {
 	p.T.Helper()
 	p.RetryUntil("led by "+id, func(context.Context) error {
 		_, stderr, err := p.CLI("group", "promote", "1", id)
@@ -133,7 +133,7 @@ func (p *Process) PromoteWithRetries(id string) {
 			return fmt.Errorf("%w: %s", err, stderr)
 		}
 		if err == nil && stderr != "" {
-			p.T.Errorf("the promotion of %s says: %s", id, stderr)
+			p.T.Errorf("the switchover to %s says: %s", id, stderr)
 		}
 		return nil
 	})

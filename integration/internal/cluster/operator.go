@@ -91,8 +91,8 @@ func CreateCache(t *testing.T, p *Process, in adminapi.CreateNamespace, limit st
 	return p.CreateNamespaceWith(in)
 }
 
-// ForcePromotion promotes a node with --accept-loss, which must not claim that nothing was lost.
-func (p *Process) ForcePromotion(id string) {
+// ForceFailover makes a node the primary with --accept-loss, which must not claim that nothing was lost.
+func (p *Process) ForceFailover(id string) {
 	p.T.Helper()
 	p.RequireExit("group promote 1 "+id+" --accept-loss", 0, "the number of lost writes is unknown")
 }

@@ -58,7 +58,7 @@ func firstError(replies ...compare.Value) error {
 	return nil
 }
 
-// conn is a connection that never retries, unlike those of client libraries, because the history must have every attempt.
+// conn is a connection that never retries, unlike those of client libraries, because every attempt must be recorded.
 type conn struct {
 	socket  net.Conn
 	reader  *bufio.Reader

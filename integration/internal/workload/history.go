@@ -121,7 +121,7 @@ func (o operation) String() string {
 	return fmt.Sprintf("[%s %s %s via %v, %s to %s, %s]", o.action, o.key, o.id, o.via, o.call.Format(layout), o.end.Format(layout), result)
 }
 
-// history is what one tenant's clients have done, and what they had to expect.
+// history is the operation history of one tenant: what its clients have done, and what they had to expect.
 type history struct {
 	operations []operation
 	durability Durability

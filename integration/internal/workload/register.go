@@ -149,7 +149,7 @@ func (r *register) locateRead(o operation) position {
 		}
 	}
 	// A former primary serves local reads from its own data until it has rejoined. So does a standby that has writes which a power cut of
-	// the whole in-sync set has lost, and a node that a forced promotion has given up.
+	// the whole in-sync set has lost, and a node that a forced failover has given up.
 	mustBeGone := func(id string) bool { return !r.mayLingerFor(o, r.writes[id]) }
 	mayDiverge := o.action == readLocal && (r.durability < Replicated || !slices.ContainsFunc(rest, mustBeGone))
 	if len(rest) > 0 && !r.mayLose(o) && !mayDiverge {

@@ -63,7 +63,7 @@ func fixedData(name string) []command {
 }
 
 // Churn flushes a database of its own, fills it again, and deletes a large collection. That writes range deletions and garbage markers,
-// which a move or a split must carry over. No history covers these keys: `atoll debug verify` checks their rows and counters.
+// which a move or a split must carry over. These keys are not in the operation history: `atoll debug verify` checks their rows and counters.
 func (t *Tenant) Churn(e Endpoint, timeout time.Duration) error {
 	c, err := connect(e, t.Token, timeout)
 	if err != nil {
@@ -79,7 +79,7 @@ func (t *Tenant) Churn(e Endpoint, timeout time.Duration) error {
 	return err
 }
 
-// Check waits up to limit until all endpoints have the same data, and checks the tenant's whole history against it. No request may be
+// Check waits up to limit until all endpoints have the same data, and checks the tenant's operation history against it. No request may be
 // pending.
 func (t *Tenant) Check(endpoints []Endpoint, exposures []Exposure, limit time.Duration) []Violation {
 	final, err := t.agreedState(endpoints, limit)

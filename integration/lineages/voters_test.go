@@ -1,4 +1,4 @@
-package histories
+package lineages
 
 import (
 	"strings"
@@ -115,7 +115,7 @@ func TestNoFalseAlarm(t *testing.T) {
 	for name, harm := range cases {
 		run(t, name, false, func(t *testing.T) {
 			b := start(t, threeServers)
-			b.admin.PromoteWithRetries("meta-3")
+			b.admin.SwitchOverWithRetries("meta-3")
 			b.command("meta transfer meta-3", 0)
 			repair := harm(b)
 			tenants := b.createTenants("before", 3, "durable")

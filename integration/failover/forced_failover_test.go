@@ -12,8 +12,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// Promoting a replica that lacks replicated writes is refused while the replica that has them is unresponsive.
-func TestPromoteBesideASilentReplica(t *testing.T) {
+// A forced failover to a replica that lacks replicated writes is refused while the replica that has them is unresponsive.
+func TestForcedFailoverBesideASilentReplica(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {

@@ -16,19 +16,19 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TestPromoteLosesNothing switches the primary back and forth while clients write through both nodes. In the end both nodes must have
+// TestSwitchoverLosesNothing switches the primary back and forth while clients write through both nodes. In the end both nodes must have
 // every acknowledged write. `atoll group status` shows that nothing was lost, whereas the loss after a killed primary is unknown.
-func TestPromoteLosesNothing(t *testing.T) {
+func TestSwitchoverLosesNothing(t *testing.T) {
 	t.Parallel()
-	t.Run("simulation", func(t *testing.T) { simulation.Run(t, checkPromotions) })
+	t.Run("simulation", func(t *testing.T) { simulation.Run(t, checkSwitchoversLoseNothing) })
 	t.Run("real processes", func(t *testing.T) {
 		sizetest.MediumOrLong(t)
 		cluster.TolerateStalls(t)
-		checkPromotions(t)
+		checkSwitchoversLoseNothing(t)
 	})
 }
 
-func checkPromotions(t *testing.T) {
+func checkSwitchoversLoseNothing(t *testing.T) {
 	g := cluster.StartGroup(t, 2)
 	token := g.CreateNamespace("tenant")
 	ctx, cancel := context.WithCancel(t.Context())
@@ -43,7 +43,7 @@ func checkPromotions(t *testing.T) {
 	for round := range sizetest.Pick(t, 2, 4) {
 		before := writers[0].AckedCount()
 		cluster.WaitFor(t, func() bool { return writers[0].AckedCount() > before+20 })
-		g.Meta.Promote(g.IDs[(round+1)%2])
+		g.Meta.SwitchOverTo(g.IDs[(round+1)%2])
 		before = writers[0].AckedCount()
 		cluster.WaitFor(t, func() bool { return writers[0].AckedCount() > before+20 }) // Writes continue.
 	}
@@ -60,9 +60,9 @@ func checkPromotions(t *testing.T) {
 	g.Meta.AwaitOutput(` unknown +(gone|silent): `, "group", "status")
 }
 
-// TestPromoteWithoutThePrimary runs with failover off. A promotion is refused while the primary is silent, unless the
+// TestSwitchoverWithoutThePrimary runs with failover off. A switchover is refused while the primary is silent, unless the
 // operator accepts the loss. The old primary then comes back as a replica.
-func TestPromoteWithoutThePrimary(t *testing.T) {
+func TestSwitchoverWithoutThePrimary(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
@@ -78,9 +78,9 @@ func TestPromoteWithoutThePrimary(t *testing.T) {
 			return err == nil && !n.Live
 		})
 		if _, stderr, err := g.Meta.CLI("group", "promote", g.IDs[1]); err == nil || !strings.Contains(stderr, g.IDs[0]) {
-			t.Fatalf("a promotion beside a silent primary: %v, %s", err, stderr)
+			t.Fatalf("a switchover beside a silent primary: %v, %s", err, stderr)
 		}
-		g.Meta.ForcePromotion(g.IDs[1])
+		g.Meta.ForceFailover(g.IDs[1])
 		a.Kill()
 		b.AwaitReply(token, "SET after 2", "OK")
 		a.Start()
@@ -90,9 +90,9 @@ func TestPromoteWithoutThePrimary(t *testing.T) {
 	})
 }
 
-// TestPromoteAfterPrimaryExits runs with failover off. `atoll group promote` replaces a primary whose process has
+// TestSwitchoverAfterPrimaryExits runs with failover off. `atoll group promote` replaces a primary whose process has
 // exited, and loses no replicated write.
-func TestPromoteAfterPrimaryExits(t *testing.T) {
+func TestSwitchoverAfterPrimaryExits(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {

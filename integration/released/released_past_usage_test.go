@@ -44,8 +44,8 @@ func awaitScheduledSave(t *testing.T, p *cluster.Process) {
 	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // The restore window begins at a whole second.
 }
 
-// writeHistory makes the data directory of a server with a usage history, and with a name that two namespaces have had.
-func writeHistory(t *testing.T, _ release, old, out string) {
+// writePastUsage makes the data directory of a server with past usage, and with a name that two namespaces have had.
+func writePastUsage(t *testing.T, _ release, old, out string) {
 	dir := filepath.Join(out, "history")
 	p := serverIn(t, old, filepath.Join(dir, "server"), "--node-id", "released")
 	p.Restart()
@@ -68,14 +68,14 @@ func writeHistory(t *testing.T, _ release, old, out string) {
 	p.Stop()
 }
 
-// openHistory reads the recorded points and marks of the usage history, and restores the namespace that had the name before.
-func openHistory(t *testing.T, _ release, program, dir string) []string {
+// openPastUsage reads the recorded points and marks of past usage, and restores the namespace that had the name before.
+func openPastUsage(t *testing.T, _ release, program, dir string) []string {
 	p := serverIn(t, program, filepath.Join(dir, "server"))
 	sound(p)
 	recorded, err := time.Parse(time.RFC3339, cluster.ReadText(filepath.Join(dir, momentFile)))
 	cluster.Must(t, err)
 	shift := time.Since(recorded).Truncate(time.Hour) - 4*time.Hour
-	shiftUsageHistory(t, filepath.Join(p.Dir, "meta", "usage-history"), shift)
+	shiftPastUsage(t, filepath.Join(p.Dir, "meta", "usage-history"), shift)
 	p.Restart()
 
 	admin := p.Admin()
@@ -114,9 +114,9 @@ func openHistory(t *testing.T, _ release, program, dir string) []string {
 	return append(lines, keysIn(t, p, "acme", "then")...)
 }
 
-// shiftUsageHistory changes the times in a metadata node's history files, because the API shows only the last 30 days. The points
+// shiftPastUsage changes the times in a metadata node's files of past usage, because the API shows only the last 30 days. The points
 // stay as the release has encoded them.
-func shiftUsageHistory(t *testing.T, dir string, shift time.Duration) {
+func shiftPastUsage(t *testing.T, dir string, shift time.Duration) {
 	t.Helper()
 	for _, name := range cluster.FilesBelow(t, dir) {
 		data, err := os.ReadFile(name)

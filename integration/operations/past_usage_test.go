@@ -10,9 +10,9 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TestHistoryFollowsANamespace checks that every read and every refusal counts once, whichever node receives it, and
+// TestPastUsageFollowsANamespace checks that every read and every refusal counts once, whichever node receives it, and
 // across a switchover, a restart and a move.
-func TestHistoryFollowsANamespace(t *testing.T) {
+func TestPastUsageFollowsANamespace(t *testing.T) {
 	t.Parallel()
 	simulation.Run(t, func(t *testing.T) {
 		groups := cluster.StartGroups(t, 2, 1)
@@ -30,7 +30,7 @@ func TestHistoryFollowsANamespace(t *testing.T) {
 				t.Fatal("a third key was accepted")
 			}
 			want.Hits, want.Misses, want.Limited, want.Keys = want.Hits+3, want.Misses+1, want.Limited+1, 2
-			meta.RetryUntil("the history having the commands", func(ctx context.Context) error {
+			meta.RetryUntil("the past usage having the commands", func(ctx context.Context) error {
 				h, err := admin.UsageHistory(ctx, "acme")
 				var got adminapi.HistoryPoint
 				hasRates := false
@@ -46,7 +46,7 @@ func TestHistoryFollowsANamespace(t *testing.T) {
 		}
 		use(g.Nodes[primary])
 		use(g.Nodes[1-primary])
-		meta.Promote(g.IDs[1-primary])
+		meta.SwitchOverTo(g.IDs[1-primary])
 		use(g.Nodes[1-primary])
 		g.Nodes[primary].Stop()
 		g.Nodes[primary].Restart()
