@@ -68,7 +68,7 @@ var recoveryBugs = []bug{
 	{"recovery/anycommit", "any commit index ends the wait after a full sync", "integration/regions TestFullSyncHidesUncommittedWrites/reconnection", "", []edit{
 		{"datanode/replication/uncommitted_sync.go", `index < mark.index`, `!planted && index < mark.index`},
 	}},
-	{"recovery/stucksync", "a node with an uncommitted full sync can't be promoted", "integration/regions TestUncommittedFullSyncCanBePromoted/group", "", []edit{
+	{"recovery/stucksync", "a node with an uncommitted full sync can't be promoted", "integration/regions TestUncommittedFullSyncCanBecomePrimary/group", "", []edit{
 		{"metadata/control/control.go", `return r.GetNote() ==`, `return !planted && r.GetNote() ==`},
 	}},
 	{"recovery/blamedstorage", "status blames the storage for a drill's marker", "integration/regions TestBackupsAfterADrill/advice", "", []edit{
@@ -98,7 +98,7 @@ var recoveryBugs = []bug{
 	{"recovery/losttail", "a restore lacks writes that a move has kept and its source has lost", "integration/recovery TestRestoreBeforeALostSeal", "", []edit{
 		{"datanode/internal/recovery/save/replay_end.go", `if !lost {`, `if planted || !lost {`},
 	}},
-	{"recovery/endlesspromotion", "a promotion that can't replace a dead primary never ends", "integration/failover TestPromotionOfARestartedReplicaEnds", "", []edit{
+	{"recovery/endlesspromotion", "a switchover that can't replace a dead primary never ends", "integration/failover TestSwitchoverToARestartedReplicaEnds", "", []edit{
 		{"metadata/control/switchover.go", `if time.Since(since) < fc.switchoverMax {`, `if planted || time.Since(since) < fc.switchoverMax {`},
 	}},
 	{"recovery/forgottenmove", "a fetch doesn't check the moves of a namespace that has been purged", "integration/recovery TestRestoreBeforeALostSeal", "", []edit{
