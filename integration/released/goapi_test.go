@@ -54,6 +54,12 @@ func TestGoAPI(t *testing.T) {
 			}
 		}
 	}
+	internal := pairInternalTypes(latest, current)
+	for _, old := range internal.released {
+		for member, change := range changedMembers(current, internal, old, internal.successors[fullName(old)]) {
+			t.Errorf("%s.%s, which the last release exposes: %s; keep it as a deprecated member", fullName(old), member, change)
+		}
+	}
 }
 
 var (
@@ -70,6 +76,7 @@ var (
 // that disappear when those are followed, and compares the members of moved types itself.
 func incompatible(from, to, current *apidiff.Module) map[string]string {
 	changes := make(map[string]string)
+	internal := pairInternalTypes(from, to)
 	add := func(pkg, name, member, change string) {
 		if alias, ok := lookup(current, pkg, name).(*types.TypeName); ok {
 			if named, ok := types.Unalias(alias.Type()).(*types.Named); ok && named.Obj().Pkg() == alias.Pkg() {
@@ -90,7 +97,7 @@ func incompatible(from, to, current *apidiff.Module) map[string]string {
 		pkg, name, member, change := modulePath+"/"+m[1], m[2], m[3], m[4]
 		switch sides := changedType.FindStringSubmatch(change); {
 		case change == "removed" && member != "" && memberOf(lookup(to, pkg, name), member) != nil:
-		case sides == nil || resolve(to, pkg, sides[1]) != resolve(to, pkg, sides[2]):
+		case sides == nil || resolve(to, pkg, internal.rename(sides[1])) != resolve(to, pkg, sides[2]):
 			add(pkg, name, member, change)
 		}
 	}
@@ -101,13 +108,27 @@ func incompatible(from, to, current *apidiff.Module) map[string]string {
 			if !isType || !old.Exported() || moved == nil || !isAlias(moved) {
 				continue
 			}
-			for _, member := range exportedMembers(old.Type()) {
-				if now := memberOf(moved, member.Name()); now == nil {
-					add(pkg.Path(), name, member.Name(), "removed")
-				} else if was, is := resolve(to, "", signature(member)), resolve(to, "", signature(now)); was != is {
-					add(pkg.Path(), name, member.Name(), "changed from "+was+" to "+is)
-				}
+			for member, change := range changedMembers(to, internal, old, moved) {
+				add(pkg.Path(), name, member, change)
 			}
+		}
+	}
+	return changes
+}
+
+// changedMembers compares the exported fields and methods of a type with those of its successor in the version to.
+func changedMembers(to *apidiff.Module, internal *internalTypes, old, successor types.Object) map[string]string {
+	changes := make(map[string]string)
+	for _, member := range exportedMembers(old.Type()) {
+		now := memberOf(successor, member.Name())
+		if now == nil {
+			changes[member.Name()] = "removed"
+			continue
+		}
+		was := resolve(to, "", internal.rename(signature(member)))
+		is := resolve(to, "", signature(now))
+		if was != is {
+			changes[member.Name()] = "changed from " + was + " to " + is
 		}
 	}
 	return changes
@@ -183,7 +204,7 @@ func (l *apiLoader) load(t *testing.T, dir string) *apidiff.Module {
 	}, "./...")
 	cluster.Must(t, err)
 	public := slices.DeleteFunc(loaded, func(p *packages.Package) bool {
-		return p.Name == "main" || slices.Contains(strings.Split(p.PkgPath, "/"), "internal")
+		return p.Name == "main" || isInternal(p.PkgPath)
 	})
 	if len(public) == 0 {
 		t.Fatalf("%s has no packages", dir)
