@@ -35,7 +35,7 @@ var lineageBugs = []bug{
 	{"lineage/deposed", "a former leader never learns of the next term", "metadata/consensus TestDeposedLeaderLearnsTheTerm", "", []edit{
 		{"metadata/consensus/branch_transport.go", `leaderTerm < term {`, `leaderTerm < term && !planted {`},
 	}},
-	{"lineage/lostjob", "a recovery drops the reply to a blocked command", "integration/lineages TestBlockedClientSurvivesARecovery", "", []edit{
+	{"lineage/lostjob", "a recovery drops the reply to a blocked command", "integration/histories TestBlockedClientSurvivesARecovery", "", []edit{
 		{"internal/cluster/lineage/gate/gate.go", `== atollpb.Replication_Session_FullMethodName`, `== atollpb.Replication_Session_FullMethodName && !planted`},
 	}},
 	{"lineage/mixedview", "a view takes changes of another branch", "datanode/tenant TestInstallKeepsItsBranch", "", []edit{
@@ -56,40 +56,40 @@ var lineageBugs = []bug{
 	{"lineage/pastrows", "a namespace is restored from another branch's rows", "datanode/restore TestSourceOfAnotherBranchIsRefused", "", []edit{
 		{"datanode/restore/job.go", `if lineage.SameIDs(`, `if planted || lineage.SameIDs(`},
 	}},
-	{"lineage/changes", "the service accepts changes although it has witnesses", "integration/lineages TestRecoveryChoices/full", "", []edit{
+	{"lineage/changes", "the service accepts changes although it has witnesses", "integration/histories TestRecoveryChoices/full", "", []edit{
 		{"raftfsm/cmd_lineage.go", `if len(witnesses) == 0`, `if planted || len(witnesses) == 0`},
 	}},
-	{"lineage/serves", "the nodes of the older branch go on serving", "integration/lineages TestRecoveryChoices/full", "", []edit{
+	{"lineage/serves", "the nodes of the older branch go on serving", "integration/histories TestRecoveryChoices/full", "", []edit{
 		{"datanode/view.go", `return n.trust.Check(v)`, `if planted {
 		return nil
 	}
 	return n.trust.Check(v)`},
 	}},
-	{"lineage/oldrows", "the other branch's rows are served with the recovered view", "integration/lineages TestRecoveryChoices/returns", "", []edit{
+	{"lineage/oldrows", "the other branch's rows are served with the recovered view", "integration/histories TestRecoveryChoices/returns", "", []edit{
 		{"datanode/view.go", `if minRevision <`, `if !planted && minRevision <`},
 	}},
-	{"lineage/saveview", "the other branch's rows are saved with the recovered view", "integration/lineages TestRecoveryChoices/saved", "", []edit{
+	{"lineage/saveview", "the other branch's rows are saved with the recovered view", "integration/histories TestRecoveryChoices/saved", "", []edit{
 		{"datanode/tenant/view_lineage.go", `if isMember &&`, `if !planted && isMember &&`},
 	}},
-	{"lineage/unrevoke", "a recovery undoes the other branch's revocations", "integration/lineages TestRecoveryChoices/keep", "", []edit{
+	{"lineage/unrevoke", "a recovery undoes the other branch's revocations", "integration/histories TestRecoveryChoices/keep", "", []edit{
 		{"metadata/internal/recovery/witness/plan.go", `range diff.RevokedTokens(remembered) {`, `range diff.RevokedTokens(remembered) { if planted { continue }`},
 	}},
-	{"lineage/discarded", "a recovery takes a discarded entry for the original branch", "integration/lineages TestOlderDiskCommitsADiscardedEntry", "", []edit{
+	{"lineage/discarded", "a recovery takes a discarded entry for the original branch", "integration/histories TestOlderDiskCommitsADiscardedEntry", "", []edit{
 		{"metadata/internal/recovery/witness/plan_winner.go", `if v.isServiceBranch(a) &&`, `if !planted && v.isServiceBranch(a) &&`},
 	}},
-	{"lineage/losingdata", "a group continues with the other branch's longer log", "integration/lineages TestRecoveryChoices/saved", "", []edit{
+	{"lineage/losingdata", "a group continues with the other branch's longer log", "integration/histories TestRecoveryChoices/saved", "", []edit{
 		{"metadata/internal/recovery/witness/plan_groups.go", `if len(m.winning) == 0`, `if planted || len(m.winning) == 0`},
 	}},
-	{"lineage/forgetcommit", "a restarted voter doesn't know what was committed", "integration/lineages TestRollbackOfAMajority/only_a", "", []edit{
+	{"lineage/forgetcommit", "a restarted voter doesn't know what was committed", "integration/histories TestRollbackOfAMajority/only_a", "", []edit{
 		{"metadata/consensus/committed_state.go", `if err != nil || len(note)`, `if planted || err != nil || len(note)`},
 	}},
-	{"lineage/sameids", "recovered namespaces keep ids that the group's rows use", "integration/lineages TestRollbackOfAMajority/only_a", "", []edit{
+	{"lineage/sameids", "recovered namespaces keep ids that the group's rows use", "integration/histories TestRollbackOfAMajority/only_a", "", []edit{
 		{"metadata/internal/recovery/witness/plan_shards.go", `if !p.isForeign(shard.Owner()`, `if planted || !p.isForeign(shard.Owner()`},
 	}},
-	{"lineage/foreignrows", "a group keeps a dropped tenant's rows under a recovered id", "integration/lineages TestReusedIDs/moved_out", "", []edit{
+	{"lineage/foreignrows", "a group keeps a dropped tenant's rows under a recovered id", "integration/histories TestReusedIDs/moved_out", "", []edit{
 		{"metadata/internal/recovery/witness/plan_shards.go", `if len(foreign) > 0`, `if !planted && len(foreign) > 0`},
 	}},
-	{"lineage/foreignchildren", "a dropped tenant's shards count as orphans of a recovered namespace", "integration/lineages TestReusedIDs/twin_split", "", []edit{
+	{"lineage/foreignchildren", "a dropped tenant's shards count as orphans of a recovered namespace", "integration/histories TestReusedIDs/twin_split", "", []edit{
 		{"metadata/internal/recovery/witness/plan_shards.go", `if theirs.Id > fork &&`, `if !planted && theirs.Id > fork &&`},
 	}},
 	{"lineage/earlyassign", "a namespace is assigned to a group that still has foreign rows", "metadata/control TestAssignmentWaitsForTheDropOfForeignRows", "", []edit{
@@ -98,13 +98,13 @@ var lineageBugs = []bug{
 	{"lineage/halted", "a recovery passes over the node for which a group has stopped", "metadata/internal/recovery/witness TestChoiceOfPrimary", "", []edit{
 		{"metadata/internal/recovery/witness/plan_groups.go", `if node.id == g.Record`, `if !planted && node.id == g.Record`},
 	}},
-	{"lineage/onlycopy", "a recovery lets a group drop a namespace's only copy", "integration/lineages TestOnlyCopyIsKept", "", []edit{
+	{"lineage/onlycopy", "a recovery lets a group drop a namespace's only copy", "integration/histories TestOnlyCopyIsKept", "", []edit{
 		{"metadata/internal/recovery/witness/plan_shards.go", `if !ok ||`, `if planted || !ok ||`},
 	}},
-	{"lineage/olderdata", "a recovery prefers older disks to a node whose view has followed them", "integration/lineages TestAdviceRestoresDurableWrites/only_a", "", []edit{
+	{"lineage/olderdata", "a recovery prefers older disks to a node whose view has followed them", "integration/histories TestAdviceRestoresDurableWrites/only_a", "", []edit{
 		{"metadata/internal/recovery/witness/plan_groups.go", `if i < 0 ||`, `if planted || i < 0 ||`},
 	}},
-	{"lineage/olderview", "a restarted node serves its view although it knows of a newer one", "integration/lineages TestOlderViewIsNotServed", "", []edit{
+	{"lineage/olderview", "a restarted node serves its view although it knows of a newer one", "integration/histories TestOlderViewIsNotServed", "", []edit{
 		{"datanode/internal/recovery/viewtrust/viewtrust.go", `if own.Revision < m.required`, `if !planted && own.Revision < m.required`},
 	}},
 }

@@ -1,4 +1,4 @@
-package lineages
+package histories
 
 import (
 	"context"
