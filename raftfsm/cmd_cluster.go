@@ -18,7 +18,7 @@ const firstGroup = placement.FirstGroup
 // It is refused if the cluster is already initialised.
 type InitCluster struct {
 	ClusterID         string
-	MetadataHistoryID string
+	MetadataHistoryID string // the id of the first lineage
 	TokenKey          []byte // 32 bytes
 	AdminToken        NewToken
 	MetadataNode      MetadataNode // the proposer

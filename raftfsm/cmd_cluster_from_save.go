@@ -69,12 +69,12 @@ func FromView(frames iter.Seq[*atollpb.ViewFrame]) (*FSM, error) {
 // unchanged. The command is applied at an index above every revision in the snapshot.
 type BeginFromSave struct {
 	ClusterID         string
-	MetadataHistoryID string
+	MetadataHistoryID string // the id of the new lineage
 	MetadataNode      MetadataNode
 	AdminToken        NewToken
 	NodeID            string // the data node that holds the saved data; it becomes the primary
 	Incarnation       string
-	DataHistoryID     string // Identifies the lineage of the saved replication log.
+	DataHistoryID     string // Identifies the history of the saved replication log.
 	NewHistoryID      string // Id under which the replication log continues after the saved data.
 	// Deleted namespaces can be undeleted at least until this time, in Unix milliseconds. Added in version 2 of the
 	// command.
@@ -169,7 +169,7 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 	}
 	t.keepEventBroadcast(formerFormat)
 	saved := t.adaptRestoredGroups(c.DataHistoryID, c.AtMs)
-	// As after a forced promotion, the primary keeps its data, and its log gets a new history id. The primary is named
+	// As after a forced failover, the primary keeps its data, and its log gets a new history id. The primary is named
 	// here so that no other node can become primary by registering first.
 	first := &atollpb.Group{
 		Id: firstGroup, Primary: c.NodeID, PrimaryIncarnation: c.Incarnation, InSync: []string{c.NodeID},

@@ -71,7 +71,7 @@ func (t *txn) adaptRestoredGroups(history string, atMs int64) (source *atollpb.G
 
 // restoredPlacement returns a shard's placement in a new cluster whose group 1 has the data of the former group savedID.
 func (t *txn) restoredPlacement(shard Shard, savedID uint32) *atollpb.Placement {
-	// Moves, stale copies and past owners belong to the history of the saved cluster.
+	// Moves, stale copies and past owners belong to the lineage of the saved cluster.
 	old := cmp.Or(shard.Placement, new(atollpb.Placement))
 	next := &atollpb.Placement{Owner: shard.Owner(), PlacedBy: old.PlacedBy, Selector: old.Selector, State: old.State, RetiredMs: old.RetiredMs, RetiredBy: old.RetiredBy}
 	switch {

@@ -10,10 +10,10 @@ import (
 )
 
 // RestoreCluster is the first command applied to a state that was loaded from a backup after a disaster. The restored
-// node becomes the only metadata node, and a new MetadataHistoryID locks out the former nodes. The command is applied
+// node becomes the only metadata node, and a new lineage id locks out the former nodes. The command is applied
 // at an index above every revision that the cluster issued before.
 type RestoreCluster struct {
-	MetadataHistoryID string
+	MetadataHistoryID string       // the id of the new lineage
 	MetadataNode      MetadataNode // the rebuilt node
 	AdminToken        NewToken     // A new admin token, generated for the restore.
 	// Deleted namespaces can be undeleted at least until this time, in Unix milliseconds. Added in version 2 of the

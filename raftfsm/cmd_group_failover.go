@@ -243,7 +243,7 @@ func (c *ConfigureGroup) validateMinInSync(r grouprules.Record) *Error {
 	nodes := "nodes"
 	if count < len(r.Nodes) {
 		nodes = "nodes in the active region"
-		most = max(most, 1) // The primary may be a standby that was promoted by force.
+		most = max(most, 1) // The primary may be a standby, after a forced failover.
 	}
 	if c.MinInSync <= uint64(most) {
 		return nil
@@ -264,7 +264,7 @@ func (c *ConfigureGroup) validateFailoverAfter(current time.Duration) *Error {
 	return nil
 }
 
-// elects returns the error for a legacy promotion command on a group that has a failover configuration (GroupRecord).
+// elects returns the error for a legacy command that begins an epoch in a group that has a failover configuration (GroupRecord).
 // Such a group elects its own primary.
 func elects(group *atollpb.Group) *Error {
 	return refuse(CodePrecondition, "group", "this operation doesn't apply to group %d, whose primary is chosen by failover or switchover", group.Id)

@@ -104,7 +104,7 @@ type ChangeMove struct {
 	NodeID            string
 	GroupID           uint32
 	Epoch             uint64
-	MetadataHistoryID string
+	MetadataHistoryID string // The lineage id, which must be the current one.
 	NamespaceID       uint64
 	MoveID            uint64
 	Change            atollpb.MoveChange

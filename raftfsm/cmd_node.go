@@ -31,7 +31,7 @@ type RegisterNode struct {
 	RESPAddr      string
 	ClusterAddr   string
 	Version       string
-	DataHistoryID string // Identifies the lineage of the replication log that the node holds.
+	DataHistoryID string // Identifies the history of the replication log that the node holds.
 	HasData       bool
 	NewHistoryID  string // Random id from the proposer. It is used if the node becomes primary and starts a new log.
 	BeginEmpty    bool   // Lets a primary with an empty disk start a new log, if it has no replicas.
@@ -281,7 +281,7 @@ func newest[T any](list []T, n int) []T {
 }
 
 // RemoveNode removes a data node from the cluster, and revokes its public key's permission to act as a data node. It
-// also works for a node that has a certificate but never registered. The target of a promotion can't be removed.
+// also works for a node that has a certificate but never registered. The target of a switchover can't be removed.
 // Neither can a primary, unless it is the last node of a group that owns nothing.
 type RemoveNode struct {
 	ID string

@@ -122,7 +122,7 @@ func TestDataIsNewerThanTheState(t *testing.T) {
 	if g := m.group(); g.Epoch != epoch || !slices.Equal(g.PastHistories, []string{"later"}) {
 		t.Errorf("group %v", g)
 	}
-	// A node with older data can't begin an epoch or be promoted, because replication would then overwrite the newer rows.
+	// A node with older data can't begin an epoch or be made primary, because replication would then overwrite the newer rows.
 	m.do(register("n3"))
 	begin := &BeginEpoch{NodeID: "n1", Incarnation: "n1-i1", HistoryID: "h-n1", Epoch: epoch, LastIndex: 9, DataEpoch: epoch}
 	for _, c := range []Command{begin, &BeginPromotion{Target: "n3"}} {
@@ -131,7 +131,7 @@ func TestDataIsNewerThanTheState(t *testing.T) {
 		}
 	}
 	// After a later epoch has begun, the node's history still counts as one of the group's. So does a history that was reported
-	// only with the forced promotion.
+	// only with the forced failover.
 	m.do(&ForcePromotion{Target: "n2", NewHistoryID: "h2", DataHistoryID: "latest"})
 	m.do(newer)
 	newer.DataHistoryID = "latest"
@@ -179,7 +179,7 @@ func TestWipedDisks(t *testing.T) {
 	if err := m.refused(CodePrecondition, wiped); !strings.Contains(err.Message, "--accept-loss") {
 		t.Fatalf("refusal %v", err)
 	}
-	// A wiped replica can simply rejoin, but is no longer the target of the promotion.
+	// A wiped replica can simply rejoin, but is no longer the target of the switchover.
 	p := m.do(&BeginPromotion{Target: "n2"})
 	replica := register("n2")
 	replica.Incarnation = "n2-i2"
@@ -255,7 +255,7 @@ func TestBeginEpoch(t *testing.T) {
 	}
 }
 
-func TestPromotion(t *testing.T) {
+func TestSwitchoverAndForcedFailover(t *testing.T) {
 	m := newCluster(t)
 	m.do(register("n1"))
 	m.do(register("n2"))

@@ -85,7 +85,7 @@ func drawCommand(t *rapid.T, i int) Command {
 		k := newToken()
 		k.Role = atollpb.Role(rapid.IntRange(2, 3).Draw(t, "role"))
 		return &RestoreCluster{
-			MetadataHistoryID: fmt.Sprintf("m%d", id.Draw(t, "history")), AdminToken: k,
+			MetadataHistoryID: fmt.Sprintf("m%d", id.Draw(t, "lineage")), AdminToken: k,
 			MetadataNode: MetadataNode{ID: node.Draw(t, "id"), Incarnation: inc.Draw(t, "incarnation"), ClusterAddr: "x:1"},
 			GraceUntilMs: rapid.Int64Range(0, 60).Draw(t, "grace"),
 		}

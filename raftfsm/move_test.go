@@ -51,14 +51,14 @@ func TestCommandsThatAbortAMove(t *testing.T) {
 		}
 	}
 	for name, command := range map[string]func(movingCluster) Command{
-		"a new epoch of the source":        restart(1),
-		"a new epoch of the target":        restart(2),
-		"a forced promotion in the source": func(movingCluster) Command { return &ForcePromotion{Target: "a2", NewHistoryID: "new"} },
-		"a forced promotion in the target": func(movingCluster) Command { return &ForcePromotion{Target: "b2", NewHistoryID: "new"} },
-		"the source":                       func(m movingCluster) Command { return m.change(1, atollpb.MoveChange_MOVE_CHANGE_ABORT) },
-		"the controller":                   func(m movingCluster) Command { return &AbortMove{MoveRef: MoveRefOf(m.State().Namespace(m.id))} },
-		"an operator":                      func(m movingCluster) Command { return &CancelMoves{NamespaceIDs: []uint64{m.id}} },
-		"a deletion":                       func(m movingCluster) Command { return &DeleteNamespace{ID: m.id, PurgeAtMs: 1 << 40} },
+		"a new epoch of the source":       restart(1),
+		"a new epoch of the target":       restart(2),
+		"a forced failover in the source": func(movingCluster) Command { return &ForcePromotion{Target: "a2", NewHistoryID: "new"} },
+		"a forced failover in the target": func(movingCluster) Command { return &ForcePromotion{Target: "b2", NewHistoryID: "new"} },
+		"the source":                      func(m movingCluster) Command { return m.change(1, atollpb.MoveChange_MOVE_CHANGE_ABORT) },
+		"the controller":                  func(m movingCluster) Command { return &AbortMove{MoveRef: MoveRefOf(m.State().Namespace(m.id))} },
+		"an operator":                     func(m movingCluster) Command { return &CancelMoves{NamespaceIDs: []uint64{m.id}} },
+		"a deletion":                      func(m movingCluster) Command { return &DeleteNamespace{ID: m.id, PurgeAtMs: 1 << 40} },
 		"a restore": func(movingCluster) Command {
 			admin := token("again")
 			admin.Role = atollpb.Role_ROLE_ADMIN

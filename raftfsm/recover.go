@@ -15,8 +15,8 @@ type Recovery struct {
 	View *atollpb.ViewFrame
 	// ForkRevision is the last revision that the service's state has in common with that branch.
 	ForkRevision uint64
-	Revision     uint64 // At which the new history begins. It must be above the revisions of all branches.
-	HistoryID    string
+	Revision     uint64   // At which the new lineage begins. It must be above the revisions of all branches.
+	HistoryID    string   // The id of the new lineage.
 	Partial      bool     // A node that could not be asked may have later revisions of that branch.
 	Revoke       []string // The ids of the view's tokens that another branch has revoked.
 	GraceUntilMs int64    // Deleted namespaces can be undeleted at least until this time, in Unix milliseconds.
@@ -31,7 +31,7 @@ type Recovery struct {
 	Notes         []string
 }
 
-// Recover returns a state that begins a new history with the records of a view. What views don't carry, such as the
+// Recover returns a state that begins a new lineage with the records of a view. What views don't carry, such as the
 // certificate authority and the audit log, stays as it is in s. s is not changed.
 //
 // A view can be far larger than a command, so the result must be installed as a Raft snapshot.

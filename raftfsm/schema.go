@@ -24,7 +24,7 @@ const (
 	tableKeys       = "keys" // node keys
 	tableRevoked    = "revoked"
 	tableSessions   = "sessions"
-	tableNames      = "names" // the history of namespaces' names
+	tableNames      = "names" // the past names of namespaces
 
 	indexID        = "id"
 	indexName      = "name"      // of active namespaces

@@ -107,7 +107,7 @@ func (t *txn) putCluster(c *atollpb.ClusterInfo) {
 	t.auditChange("cluster", c.ClusterId, t.Cluster(), c)
 	t.insert(tableCluster, c)
 	t.delta.Cluster = c
-	t.beginNameHistory()
+	t.beginPastNames()
 }
 
 func (t *txn) putNamespace(n *atollpb.Namespace) {

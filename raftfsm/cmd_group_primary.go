@@ -8,8 +8,8 @@ import (
 )
 
 // BeginEpoch starts a new epoch for a restarted primary. The epoch begins after the primary's last log entry, because a
-// power cut may have lost the tail of its log. The command also cancels a promotion in progress, since the process that
-// had paused writes for the promotion is gone.
+// power cut may have lost the tail of its log. The command also cancels a switchover in progress, since the process that
+// had paused writes for the switchover is gone.
 type BeginEpoch struct {
 	NodeID      string
 	Incarnation string
@@ -72,8 +72,9 @@ func startEpoch(group *atollpb.Group, epoch, start uint64) {
 	group.Epochs = newest(append(kept, &atollpb.EpochStart{Epoch: epoch, StartIndex: start}), epochsMax)
 }
 
-// BeginPromotion starts a planned change of primary. The primary stops acknowledging writes when it sees the promotion
-// in its view of the metadata. CompletePromotion follows once the target has applied the primary's whole log.
+// BeginPromotion starts a switchover, and stores it in the group's field Promotion. The primary stops acknowledging writes when it
+// sees the switchover in its view of the metadata. In a group without a record, CompletePromotion follows once the target has applied
+// the primary's whole log.
 type BeginPromotion struct {
 	Target string // node id of a replica
 }
@@ -81,7 +82,7 @@ type BeginPromotion struct {
 func (c *BeginPromotion) encodeOrDecode(f *fields) { f.str(&c.Target) }
 
 func (c *BeginPromotion) apply(t *txn) (Result, *Error) {
-	group, err := t.checkPromotable(c.Target)
+	group, err := t.groupOfReplica(c.Target)
 	if err != nil {
 		return Result{}, err
 	}
@@ -100,8 +101,8 @@ func (c *BeginPromotion) apply(t *txn) (Result, *Error) {
 	return t.result(), nil
 }
 
-// checkPromotable returns target's group if target is a replica that may be promoted, and an error otherwise.
-func (t *txn) checkPromotable(target string) (*atollpb.Group, *Error) {
+// groupOfReplica returns target's group if target is a replica that may be made primary, and an error otherwise.
+func (t *txn) groupOfReplica(target string) (*atollpb.Group, *Error) {
 	group := t.GroupOfNode(target)
 	if group == nil {
 		return nil, notInitialised()
@@ -118,7 +119,7 @@ func (t *txn) checkPromotable(target string) (*atollpb.Group, *Error) {
 	return group, nil
 }
 
-// CompletePromotion makes the target of the promotion under way the primary.
+// CompletePromotion completes the pending switchover of a group without a record: it makes the target the primary.
 type CompletePromotion struct {
 	PromotionRevision uint64 // compare-and-set: the revision of the BeginPromotion
 	TargetIncarnation string // Id of the target's data directory, from the report that showed FinalIndex as applied.
@@ -132,7 +133,7 @@ func (c *CompletePromotion) encodeOrDecode(f *fields) {
 }
 
 func (c *CompletePromotion) apply(t *txn) (Result, *Error) {
-	group, err := t.pendingPromotion(c.PromotionRevision)
+	group, err := t.pendingSwitchover(c.PromotionRevision)
 	if err != nil {
 		return Result{}, err
 	}
@@ -151,8 +152,8 @@ func (c *CompletePromotion) apply(t *txn) (Result, *Error) {
 	return t.result(), nil
 }
 
-// pendingPromotion returns the group whose pending promotion began at the given revision.
-func (t *txn) pendingPromotion(revision uint64) (*atollpb.Group, *Error) {
+// pendingSwitchover returns the group whose pending switchover began at the given revision.
+func (t *txn) pendingSwitchover(revision uint64) (*atollpb.Group, *Error) {
 	if t.Cluster() == nil {
 		return nil, notInitialised()
 	}
@@ -174,7 +175,7 @@ func setPrimary(group *atollpb.Group, target *atollpb.Node) {
 	group.InSync = []string{target.Id}
 }
 
-// AbortPromotion cancels a pending planned promotion. The primary stays the same.
+// AbortPromotion cancels a pending switchover. The primary stays the same.
 type AbortPromotion struct {
 	PromotionRevision uint64 // compare-and-set: the revision of the BeginPromotion
 }
@@ -182,7 +183,7 @@ type AbortPromotion struct {
 func (c *AbortPromotion) encodeOrDecode(f *fields) { f.u64(&c.PromotionRevision) }
 
 func (c *AbortPromotion) apply(t *txn) (Result, *Error) {
-	group, err := t.pendingPromotion(c.PromotionRevision)
+	group, err := t.pendingSwitchover(c.PromotionRevision)
 	if err != nil {
 		return Result{}, err
 	}
@@ -192,13 +193,13 @@ func (c *AbortPromotion) apply(t *txn) (Result, *Error) {
 	return t.result(), nil
 }
 
-// ForcePromotion makes a replica the primary without the old primary's cooperation. Writes that the replica has not
-// applied are lost. The group's log gets a new history id (like a replication id in Redis), so that no node confuses a
-// new entry with an old entry at the same index. Under the new id, every index belongs to the new epoch.
+// ForcePromotion performs a forced failover: it makes a replica the primary without the old primary's cooperation. Writes that
+// the replica has not applied are lost. The group's log gets a new history id (like a replication id in Redis), so that no node
+// confuses a new entry with an old entry at the same index. Under the new id, every index belongs to the new epoch.
 type ForcePromotion struct {
 	Target       string
-	NewHistoryID string // Random id for the log's new lineage, generated by the proposer.
-	// DataHistoryID identifies the lineage of the target's log. Metadata that was restored from a backup may not know
+	NewHistoryID string // Random id for the log's new history, generated by the proposer.
+	// DataHistoryID identifies the history of the target's log. Metadata that was restored from a backup may not know
 	// that id. Added in version 2 of the command.
 	DataHistoryID string
 	// KeepPrimary lets the target be the current primary, which then stops waiting for other members. Added in version 3.
@@ -216,13 +217,13 @@ func (c *ForcePromotion) encodeOrDecode(f *fields) {
 	}
 }
 
-// targetGroup returns the target's group, or the reason why the target can't be promoted.
+// targetGroup returns the target's group, or the reason why the target can't be made primary.
 func (c *ForcePromotion) targetGroup(t *txn) (*atollpb.Group, *Error) {
 	group := t.GroupOfNode(c.Target)
 	if c.KeepPrimary && group.GetRecord() != nil && group.Primary == c.Target {
 		return group, nil
 	}
-	return t.checkPromotable(c.Target)
+	return t.groupOfReplica(c.Target)
 }
 
 func (c *ForcePromotion) apply(t *txn) (Result, *Error) {

@@ -50,8 +50,8 @@ func (c *NameChange) encodeOrDecode(f *fields) {
 	}
 }
 
-// NameHistory returns the changes of names, oldest first. It is complete from the time of its first element, which may
-// have no other field set. It is empty if nothing is known.
+// NameHistory returns the past names as a list of changes, oldest first. The list is complete from the time of its first element,
+// which may have no other field set. It is empty if nothing is known.
 func (r reader) NameHistory() []*NameChange {
 	if stored := slices.Collect(all[*NameChange](r, tableNames, indexID)); len(stored) > 0 {
 		return stored
@@ -59,8 +59,8 @@ func (r reader) NameHistory() []*NameChange {
 	return r.auditedNameChanges()
 }
 
-// beginNameHistory fills the table, when the cluster first has a format version that stores it.
-func (t *txn) beginNameHistory() {
+// beginPastNames fills the table, when the cluster first has a format version that stores it.
+func (t *txn) beginPastNames() {
 	if !feature.PastNames.EnabledAt(t.Format()) || t.oldestNameChange() != nil {
 		return
 	}
@@ -73,7 +73,7 @@ func (t *txn) beginNameHistory() {
 	}
 }
 
-// noteNameChange adds to the history if a namespace's new record has another name than the old one, which may be nil.
+// noteNameChange adds to the past names if a namespace's new record has another name than the old one, which may be nil.
 func (t *txn) noteNameChange(old, n *atollpb.Namespace) {
 	if old == nil || activeName(old) == activeName(n) || !feature.PastNames.EnabledAt(t.Format()) {
 		return
@@ -108,14 +108,14 @@ func (t *txn) appendNameChange(change *NameChange) {
 	t.insertBounded(tableNames, indexID, change, rows, nameChangesMax)
 }
 
-// auditedNameChanges derives NameHistory from the audit log. Its result is stored, so its rules must not change.
-func (r reader) auditedNameChanges() (history []*NameChange) {
+// auditedNameChanges derives the past names from the audit log. Its result is stored, so its rules must not change.
+func (r reader) auditedNameChanges() (changes []*NameChange) {
 	const active = "namespace_state_active"
 	names := r.namesBeforeAudit()
 	for record := range r.Audit(0) {
 		atMs := record.At.UnixMilli()
-		if history == nil {
-			history = []*NameChange{{AtMs: atMs}}
+		if changes == nil {
+			changes = []*NameChange{{AtMs: atMs}}
 		}
 		for _, edit := range namespaceEdits(record) {
 			before := cmp.Or(names[edit.id], r.Namespace(edit.id).GetName())
@@ -130,12 +130,12 @@ func (r reader) auditedNameChanges() (history []*NameChange) {
 				continue
 			}
 			if change.Before == change.After { // The name was omitted from a long record, so earlier times are unknown.
-				history = nil
+				changes = nil
 			}
-			history = append(history, change)
+			changes = append(changes, change)
 		}
 	}
-	return history
+	return changes
 }
 
 // namesBeforeAudit returns the names at the start of the audit log, of the namespaces whose names it mentions.
