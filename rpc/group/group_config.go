@@ -63,7 +63,7 @@ type Record struct {
 	// Revision is the metadata revision of the record's last change. Every Change names the revision that it is based
 	// on, and is refused if that differs. A delayed or repeated request therefore has no effect.
 	Revision uint64
-	History  string // The id of the log's lineage. See Position.
+	History  string // The id of the log's history. See Position.
 	// Epoch is the metadata revision at which the current primary was appointed. Epochs therefore only grow, but aren't
 	// consecutive.
 	Epoch uint64
@@ -93,7 +93,7 @@ type Record struct {
 	// RebootEpoch is the latest epoch that began after the whole in-sync set had rebooted. A power cut may have lost entries of
 	// earlier epochs, unless they were `durable`.
 	RebootEpoch uint64
-	// Witness is a node with committed entries that the primary lacks. The group serves nothing until a promotion is forced.
+	// Witness is a node with committed entries that the primary lacks. The group serves nothing until a forced failover.
 	Witness string
 	// Lowering is a pending decrease of FailoverAfter.
 	Lowering Lowering
@@ -221,7 +221,7 @@ func (r Record) withPrimary(c Change, revision uint64) (Record, error) {
 	}
 	r.Primary = c.Member
 	r.Epoch = revision
-	if c.Log.History != r.History { // After a forced promotion, the primary's log may still have the old history id.
+	if c.Log.History != r.History { // After a forced failover, the primary's log may still have the old history id.
 		r.Epochs = []EpochStart{{revision, 1}}
 		return r, nil
 	}
@@ -231,9 +231,9 @@ func (r Record) withPrimary(c Change, revision uint64) (Record, error) {
 	return r, nil
 }
 
-// ForcePrimary makes a node the primary at an operator's request, even if it lacks entries. Entries that only other nodes have
-// are lost. The group's log therefore gets a new history id, so that no node mistakes its own log for a prefix of the
-// new primary's log.
+// ForcePrimary performs a forced failover: it makes a node the primary at an operator's request, even if it lacks entries. Entries
+// that only other nodes have are lost. The group's log therefore gets a new history id, so that no node mistakes its own log for
+// a prefix of the new primary's log.
 func (r Record) ForcePrimary(m Member, history string, revision uint64) Record {
 	r.Before = Term{Epoch: r.Epoch, Primary: r.Primary}
 	r.Primary = m
@@ -247,7 +247,7 @@ func (r Record) ForcePrimary(m Member, history string, revision uint64) Record {
 }
 
 // isForcedPrimary reports whether m is the primary, and its epoch is the first under the group's current history id, as after a
-// forced promotion. m's log may then still have the previous history id.
+// forced failover. m's log may then still have the previous history id.
 func (r Record) isForcedPrimary(m Member) bool {
 	return m.Node == r.Primary.Node && len(r.Epochs) == 1 && r.Epochs[0] == EpochStart{r.Epoch, 1}
 }

@@ -142,7 +142,7 @@ func TestConfigure(t *testing.T) {
 	}
 }
 
-// A primary from a forced promotion may be chosen for another epoch before it has begun the new history, of which no other node
+// A primary from a forced failover may be chosen for another epoch before it has begun the new history, of which no other node
 // has any entries.
 func TestForced(t *testing.T) {
 	r := trio()

@@ -17,7 +17,7 @@ func (p Primary) HoldsLease(now time.Duration) bool { return now >= p.Opens && n
 // all of them agree, because the next primary is one of them. A lease counts from the time of the request, because the
 // response may have been delayed. If the primary waits for no replica, its lease never ends.
 func (p Primary) LeaseEnd() time.Duration {
-	if p.Known.Failover == Off { // Only a forced promotion can replace a running primary without stopping it first.
+	if p.Known.Failover == Off { // Only a forced failover can replace a running primary without stopping it first.
 		return math.MaxInt64
 	}
 	end := func(asked time.Duration) time.Duration {

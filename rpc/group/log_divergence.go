@@ -2,7 +2,7 @@ package group
 
 import "slices"
 
-// Position identifies a log entry. History is the id of the log's lineage, like a replication id in Redis. Two entries
+// Position identifies a log entry. History identifies an unbroken line of entries, like a replication id in Redis. Two entries
 // with the same history, epoch and index are identical. Entries of different histories are never identical.
 type Position struct {
 	History string

@@ -34,7 +34,7 @@ func (p Process) MayTakeEpoch(r Record, begun bool) bool {
 	switch {
 	case len(r.Nodes) == 1: // No other node could vouch.
 		return true
-	case r.PrimaryIsAlone() && !begun: // A new group, or a forced promotion.
+	case r.PrimaryIsAlone() && !begun: // A new group, or a forced failover.
 		return true
 	}
 	return p.Joined && r.Epoch > p.JoinEpoch

@@ -28,13 +28,13 @@ func TestDroppedAfter(t *testing.T) {
 		own    Log
 		shared uint64 // 0 if nothing was dropped.
 	}{
-		"a prefix":                 {Log{"h", []EpochStart{{3, 5}}, 10}, 0},
-		"a longer epoch":           {Log{"h", []EpochStart{{3, 5}}, 11}, 10},
-		"a missing epoch":          {Log{"h", []EpochStart{{3, 5}, {6, 9}}, 9}, 8},
-		"only a missing epoch":     {Log{"h", []EpochStart{{6, 40}}, 50}, 39},
-		"a forgotten epoch":        {Log{"h", []EpochStart{{1, 1}}, 4}, 0},
-		"an ordinary failover":     {Log{"h", []EpochStart{{3, 5}, {9, 11}}, 25}, 0},
-		"after a forced promotion": {Log{"g", []EpochStart{{3, 5}}, 11}, 0},
+		"a prefix":                {Log{"h", []EpochStart{{3, 5}}, 10}, 0},
+		"a longer epoch":          {Log{"h", []EpochStart{{3, 5}}, 11}, 10},
+		"a missing epoch":         {Log{"h", []EpochStart{{3, 5}, {6, 9}}, 9}, 8},
+		"only a missing epoch":    {Log{"h", []EpochStart{{6, 40}}, 50}, 39},
+		"a forgotten epoch":       {Log{"h", []EpochStart{{1, 1}}, 4}, 0},
+		"an ordinary failover":    {Log{"h", []EpochStart{{3, 5}, {9, 11}}, 25}, 0},
+		"after a forced failover": {Log{"g", []EpochStart{{3, 5}}, 11}, 0},
 	} {
 		shared, dropped := r.DroppedAfter(tt.own)
 		if dropped != (tt.shared > 0) || dropped && shared != tt.shared {

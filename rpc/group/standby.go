@@ -31,7 +31,7 @@ func (r Record) MarkStandbys(isStandby func(node string) bool, revision uint64) 
 }
 
 // inSyncWithoutStandbys returns the in-sync set without the standbys that it can spare. A standby is a member only if its region
-// was active before, or if it was promoted by force.
+// was active before, or if it was forced to be primary.
 func (r Record) inSyncWithoutStandbys() []Member {
 	for _, m := range r.InSync {
 		if !r.IsStandby(m.Node) {

@@ -12,8 +12,8 @@ import (
 
 const promotedRevision = 10_000_000
 
-// A random part of the nodes is promoted at a random moment. It may include in-sync members and the primary, as during a switch. The other
-// part goes on with the old metadata service, and returns later.
+// A region of random nodes is promoted at a random moment. It may include in-sync members and the primary, as during a switch. The other
+// region goes on with the old metadata service, and returns later.
 func TestRegionPromotion(t *testing.T) {
 	for i := range uint64(cmp.Or(*schedules, sizetest.Pick(t, 500, 5000))) {
 		if why := simulatePromotion(rand.New(rand.NewPCG(*seed+i, 0))); why != "" {
@@ -39,7 +39,7 @@ func simulatePromotion(r *rand.Rand) (violation string) {
 	promoted.promoteRegion(region)
 	promoted.runWithout(r, others)
 	old.runWithout(r, region)
-	for _, i := range others { // A node stops at its first contact with the new history.
+	for _, i := range others { // A node stops at its first contact with the new lineage.
 		promoted.nodes[i] = old.nodes[i]
 		promoted.nodes[i].kill()
 		promoted.nodes[i].view = new(promoted.record)
@@ -76,7 +76,7 @@ func (w *World) promoteRegion(region []int) {
 		n.synced = len(n.log)
 		promises = append(promises, group.Promise{Member: n.Member, Log: n.logSummary()})
 	}
-	w.net = nil // The gate refuses the calls of the old history.
+	w.net = nil // The gate refuses the calls of the old lineage.
 	w.pending = nil
 	w.operations = w.Operations // An operator has made the in-sync set smaller than min_insync.
 	w.commitRecord(w.record.PromoteStandby(group.MostCurrent(promises), promotedRevision))
@@ -90,7 +90,7 @@ func (w *World) promoteRegion(region []int) {
 		w.recordViolation("%s doesn't serve at once", primary.Node)
 	}
 	for _, n := range w.nodes {
-		if _, isWitness := w.record.DroppedAfter(n.logSummary()); isWitness {
+		if _, hasDropped := w.record.DroppedAfter(n.logSummary()); hasDropped {
 			w.recordViolation("%s would halt the group", n.Node)
 		}
 	}
