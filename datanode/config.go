@@ -63,7 +63,7 @@ type Config struct {
 	Identity *mtls.Identity // The process's certificate. If it is nil, the cluster port doesn't use TLS.
 	// TrustedProxies lists the IP addresses, CIDR ranges and host names of peers that may send a PROXY protocol header.
 	TrustedProxies []string
-	// DiscardData deletes the node's data if the cluster refuses it as belonging to another cluster or history.
+	// DiscardData deletes the node's data if the cluster refuses it as belonging to another cluster or log history.
 	DiscardData bool
 	// BeginEmpty lets this node start over with no data and a new log history, if it is the primary and its disk is
 	// empty.

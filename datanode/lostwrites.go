@@ -13,7 +13,7 @@ import (
 )
 
 // lostWriteCallbacks returns the callbacks that read, preview and restore lost writes. A write is lost if the old primary had
-// it and a failover promoted a node that didn't.
+// it and a failover elected a node that didn't.
 func (n *Node) lostWriteCallbacks() *lost.Values {
 	return &lost.Values{
 		Read:    readLost,

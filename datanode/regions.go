@@ -74,7 +74,7 @@ func (n *Node) reportStandbys(report *atollpb.NodeReport) {
 }
 
 // Fence stops the node's view and log for the promotion of its region, or lets them continue.
-func (s historyServer) Fence(ctx context.Context, r *atollpb.DataFence) (*atollpb.DataFenceResponse, error) {
+func (s lineageServer) Fence(ctx context.Context, r *atollpb.DataFence) (*atollpb.DataFenceResponse, error) {
 	if r.Ballot == nil || r.BeganRevision == 0 {
 		return nil, status.Error(codes.InvalidArgument, "a fence needs a ballot and a history")
 	}

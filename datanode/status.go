@@ -129,7 +129,7 @@ func (n *Node) Ready() (primary bool, err error) {
 	if n.isLoading() {
 		return false, errLoading
 	}
-	if err := n.checkCurrentHistory(); err != nil {
+	if err := n.checkCurrentLineage(); err != nil {
 		return false, fmt.Errorf("loading: %w", err)
 	}
 	if limit := n.cfg.Run.ViewStaleMax; limit > 0 && n.views.SinceLastContact() > limit {

@@ -124,7 +124,7 @@ func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
 	if why := n.member.Divergence(); why != "" {
 		r.Note = noteOf(why)
 	}
-	if err := n.checkCurrentHistory(); err != nil && r.State == atollpb.NodeState_NODE_STATE_SERVING {
+	if err := n.checkCurrentLineage(); err != nil && r.State == atollpb.NodeState_NODE_STATE_SERVING {
 		r.State = atollpb.NodeState_NODE_STATE_LOADING
 		r.Note = noteOf(err.Error())
 	}

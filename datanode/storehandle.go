@@ -54,7 +54,7 @@ func (n *Node) Acquire(_ uint64) (command.StoreHandle, error) {
 			return nil, fmt.Errorf("%w: the data requires metadata revision %d, but this node has only reached revision %d", command.ErrLoading, need, v.Revision())
 		}
 		handle := n.storeHandleFor(s, in, v)
-		if err := n.checkHistory(v, handle.group, need); err != nil {
+		if err := n.checkLineage(v, handle.group, need); err != nil {
 			in.Leave()
 			return nil, fmt.Errorf("%w: %w", command.ErrLoading, err)
 		}

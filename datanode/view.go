@@ -45,7 +45,7 @@ func (n *Node) openView() (err error) {
 }
 
 func (n *Node) registerView(s grpc.ServiceRegistrar) {
-	atollpb.RegisterDataHistoryServer(s, historyServer{n: n})
+	atollpb.RegisterDataHistoryServer(s, lineageServer{n: n})
 }
 
 func (n *Node) startViewWatch(start startFunc) {
@@ -90,32 +90,32 @@ func (n *Node) isEnabled(f feature.Feature) bool {
 	return v != nil && f.EnabledAt(v.FormatVersion())
 }
 
-// checkHistory returns the reason why data that needs the revision minRevision must not be served with a view, or nil. g is
+// checkLineage returns the reason why data that needs the revision minRevision must not be served with a view, or nil. g is
 // the node's group in that view.
-func (n *Node) checkHistory(v *tenant.View, g *atollpb.Group, minRevision uint64) error {
+func (n *Node) checkLineage(v *tenant.View, g *atollpb.Group, minRevision uint64) error {
 	if minRevision < g.GetMinDataRevision() {
 		return errDataPredatesRecovery
 	}
 	return n.trust.Check(v)
 }
 
-// checkCurrentHistory is checkHistory for the current view and store.
-func (n *Node) checkCurrentHistory() error {
+// checkCurrentLineage is checkLineage for the current view and store.
+func (n *Node) checkCurrentLineage() error {
 	v, s := n.views.Current(), n.member.Store()
 	if v == nil || s == nil {
 		return nil
 	}
-	return n.checkHistory(v, v.Group(n.member.GroupID()), s.Applied().MinRevision)
+	return n.checkLineage(v, v.Group(n.member.GroupID()), s.Applied().MinRevision)
 }
 
-// historyServer implements atollpb.DataHistoryServer. Its method Fence is in regions.go.
-type historyServer struct {
+// lineageServer implements atollpb.DataHistoryServer. Its method Fence is in regions.go.
+type lineageServer struct {
 	atollpb.UnimplementedDataHistoryServer
 	n *Node
 }
 
 // Inspect describes the node's view and its data.
-func (s historyServer) Inspect(r *atollpb.InspectRequest, stream grpc.ServerStreamingServer[atollpb.InspectResponse]) error {
+func (s lineageServer) Inspect(r *atollpb.InspectRequest, stream grpc.ServerStreamingServer[atollpb.InspectResponse]) error {
 	if r.GetAwaitWrite() {
 		if err := s.n.rehearseFence(stream.Context()); err != nil {
 			return err

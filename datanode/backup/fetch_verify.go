@@ -216,7 +216,7 @@ func (r *Repo) verifyLogAfter(ctx context.Context, m *Manifest) ([]*Damaged, err
 	return damaged, err
 }
 
-// verifyLog downloads and checks the archived log and metadata history from the backup m up to untilMS (Unix
+// verifyLog downloads and checks the archived log and views from the backup m up to untilMS (Unix
 // milliseconds). An untilMS of 0 means up to the end.
 func (r *Repo) verifyLog(ctx context.Context, m *Manifest, untilMS int64) (damaged []*Damaged, err error) {
 	note := func(err error) error {

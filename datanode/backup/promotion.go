@@ -32,7 +32,7 @@ func (e promotedError) Error() string {
 
 func (promotedError) Unwrap() error { return ErrPromoted }
 
-// PromotedAt returns the time from which the destination has the other region's history.
+// PromotedAt returns the time from which the destination has the other region's data.
 func (e promotedError) PromotedAt() time.Time { return e.at }
 
 // Promotion identifies the promotion of a standby region. The zero value means none.

@@ -23,12 +23,12 @@ func (h *scriptCall) BeforeVolatileRead() error {
 	if err := h.requireRoom(); err != nil {
 		return err
 	}
-	history := &h.script.History
-	if !history.MayReadInAnyBatch() {
+	pastCalls := &h.script.History
+	if !pastCalls.MayReadInAnyBatch() {
 		if err := h.requireAlone(); err != nil {
 			return err
 		}
-		history.NoteReadAlone()
+		pastCalls.NoteReadAlone()
 	}
 	h.outer.planned.readVolatile = true
 	return nil

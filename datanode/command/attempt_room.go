@@ -3,8 +3,8 @@ package command
 import "github.com/atolldb/atoll/datanode/internal/limit/attempt"
 
 // A script whose writes don't fit is discarded even if it runs alone (eviction_wait.go). In a full cache, an outcome that adds data
-// would become too rare, because the next attempt reads the clock again. The script's History therefore remembers the room that it has
-// lacked, and later calls make that room before they read a volatile input.
+// would become too rare, because the next attempt reads the clock again. The script's attempt.PastCalls therefore records the room that
+// it has lacked, and later calls make that room before they read a volatile input.
 
 // roomAheadShare limits that room to a tenth of the namespace's limits, because the call may not use it.
 const roomAheadShare = 10
@@ -15,12 +15,12 @@ func (r *restrictions) mayMakeRoomAhead(need usage) bool {
 }
 
 // noteShortage records the room that a discarded attempt has lacked, and reports whether later calls will make more room than it did.
-func (sc *scratch) noteShortage(s *Session, history *attempt.History) bool {
+func (sc *scratch) noteShortage(s *Session, pastCalls *attempt.PastCalls) bool {
 	need := s.room.need
 	if sc.ctx.shared { // Only an attempt in a batch of its own measures the whole request.
 		need = sc.reserved.refused
 	}
-	return s.ns.restrictions.mayMakeRoomAhead(need) && history.NoteShortage(need.Keys, need.Bytes)
+	return s.ns.restrictions.mayMakeRoomAhead(need) && pastCalls.NoteShortage(need.Keys, need.Bytes)
 }
 
 // requireRoom returns an error that restarts the script, if keys must be evicted or expired before it reads a volatile input.

@@ -23,7 +23,7 @@ type planned struct {
 	retried       bool           // The command was blocked before, and was counted on its first attempt.
 	monitored     bool           // The command has already been sent to MONITOR clients.
 	repeated      bool           // The command has run in a discarded batch, which has charged its rates.
-	alone         bool           // The command's script needs a batch of its own, without a budget (attempt.History).
+	alone         bool           // The command's script needs a batch of its own, without a budget (attempt.PastCalls).
 	readVolatile  bool           // The command's script has read the clock or a random pick.
 	unshardable   bool           // The command has run a script that a sharded namespace would have aborted.
 	slot          int16          // For kindRouted, see destination.slot.

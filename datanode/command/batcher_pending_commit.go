@@ -32,7 +32,7 @@ const Levels = int(store.Durabilities)
 func (u *PendingCommit) DurabilityLevel() int { return int(u.level &^ store.Seen) }
 
 // sharedHandle is a reference-counted store handle. Its users can't each acquire their own handle, because that could
-// deadlock: Acquire waits for a promotion or demotion in progress, which in turn waits for the first handle.
+// deadlock: Acquire waits for a role change in progress, which in turn waits for the first handle.
 type sharedHandle struct {
 	StoreHandle
 	holders atomic.Int32

@@ -135,7 +135,7 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 	c.ex.applyGrant(c.Session, v, g)
 	c.Session.countConnection()
 	// When a newer view arrives, the node closes the sessions whose tokens were revoked. That scan may have missed this
-	// session, so check the newest view here. Don't acquire a second store handle for this: a promotion or demotion
+	// session, so check the newest view here. Don't acquire a second store handle for this: a change of the node's role
 	// would block the second handle while it waits for the first.
 	if newest := c.handle.Newest(); newest != v && !c.ex.renewGrant(c.Session, newest, c.Env.NowMS()) {
 		c.Fail(errRevoked)

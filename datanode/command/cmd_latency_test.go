@@ -108,7 +108,7 @@ func TestLatencyHistogramTimes(t *testing.T) {
 
 func TestLatencyEvents(t *testing.T) {
 	b := commandtest.New(t)
-	clock(b) // the history has one sample for each second
+	clock(b) // LATENCY HISTORY has one sample for each second
 	admin, s, other := b.Session(t, commandtest.AdminSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
 	ticking(b, 30*time.Millisecond)
 	exectest.Play(t, b, s, []exectest.Exchange{{"GET k", "$-1\r\n"}, {"LATENCY LATEST", "*0\r\n"}, {"LATENCY DOCTOR", "$…"}})

@@ -39,7 +39,7 @@ func TestWritable(t *testing.T) {
 	primary.Node.SetLoading(false)
 	exectest.Expect(t, replica, near, "WRITABLE", "+OK")
 	primary.Node.Data.StopWrites(store.Quiesced)
-	agree("in a promotion", "-TRYAGAIN the group's primary is being moved")
+	agree("in a switchover", "-TRYAGAIN the group's primary is being moved")
 	primary.Node.Data.SetReadOnlyIfCorrupt(store.Damage{Err: store.ErrDamage})
 	agree("damaged", "-DAMAGED this node has damaged data")
 

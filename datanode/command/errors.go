@@ -47,7 +47,7 @@ const (
 	errDamaged            = Error("DAMAGED this node has damaged data and refuses writes, nothing was written: see atoll status")
 	errUnreadable         = Error("ERR the disk can't be read, nothing was written")
 	errNoCluster          = Error("ERR This instance has cluster support disabled")
-	errPromotion          = Error("TRYAGAIN the group's primary is being moved, nothing was written")
+	errPrimaryChanging    = Error("TRYAGAIN the group's primary is being moved, nothing was written")
 	errPrimaryUnconfirmed = Error("TRYAGAIN this node can't reach its group, which may have another primary by now, nothing was written")
 	errCutOff             = Error("READONLY this node can't reach its group, which may have another primary by now, nothing was written: connect to another node")
 	errDiskFull           = Error("MISCONF the disk is full, writes are refused")
@@ -70,8 +70,8 @@ var failures = []struct {
 }{
 	{job.ErrRolledBack, errRolledBack}, // It comes wrapped together with ErrLoading.
 	{ErrLoading, errLoading},
-	{store.ErrNotPrimary, errPromotion}, // Only a node that its view names as the primary tries to commit.
-	{store.ErrQuiesced, errPromotion},
+	{store.ErrNotPrimary, errPrimaryChanging}, // Only a node that its view names as the primary tries to commit.
+	{store.ErrQuiesced, errPrimaryChanging},
 	{store.ErrPrimaryUnconfirmed, errPrimaryUnconfirmed},
 	{store.ErrUncommitted, errReadUnconfirmed},
 	{store.ErrDiskFull, errDiskFull},

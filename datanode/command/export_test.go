@@ -166,7 +166,7 @@ func (e *Executor) RouteEveryCommand(t *testing.T, s *Session, key string) (else
 var WaitReasons = map[string]stopReason{
 	"pause": waitPause, "script": waitScript, "subscribers": waitSubscribers, "redirect": waitRedirect, "primary": waitPrimary,
 	"seal": waitSeal, "arrival": waitArrival, "room": waitRoom, "own write": waitOwnWrite, "export": waitExport, "keys": waitKeys, "execution": waitExecution,
-	"promotion": waitPromotion, "replicas": waitReplicas, "primary call": waitPrimaryCall, "next epoch": waitNextEpoch, "forwarded": waitForwarded,
+	"primary role": waitPrimaryRole, "replicas": waitReplicas, "primary call": waitPrimaryCall, "next epoch": waitNextEpoch, "forwarded": waitForwarded,
 	"shard": waitShard, "backfill": waitBackfill, "share": waitShare, "log": waitLog, "changes": waitChanges,
 }
 

@@ -182,7 +182,7 @@ func (s *Session) updateFrame() {
 	}
 }
 
-// removeClosingRemark removes the claim that the connection ends from the last reply, because the client's own connection doesn't.
+// removeClosingRemark removes the remark that the connection ends from the last reply, because the client's own connection doesn't.
 func (s *Session) removeClosingRemark() {
 	const suffix = connectionEnds + "\r\n"
 	if bytes.HasSuffix(s.Out.Bytes(), []byte(suffix)) {
@@ -208,7 +208,7 @@ func (e *Executor) executeStreamed(ctx context.Context, s *Session, cmds []redco
 		if refused != "" {
 			s.conn.drop = false // Admission has set it.
 		} else if len(cmds) > 0 && !s.conn.ending() {
-			refused = e.refuseOrAwaitPromotion(ctx, s)
+			refused = e.refuseOrAwaitPrimaryRole(ctx, s)
 		}
 		var note *atollpb.ForwardResponse
 		if refused != "" {

@@ -189,7 +189,7 @@ func (f *forwardedBatch) handleReply(r ForwardReply) {
 		return
 	}
 	p := &f.plan[f.answered+len(f.refused)]
-	if r.Refused == "" && p.flags&family.FlagScript == 0 && string(r.RESP) == "-"+string(errPromotion)+"\r\n" {
+	if r.Refused == "" && p.flags&family.FlagScript == 0 && string(r.RESP) == "-"+string(errPrimaryChanging)+"\r\n" {
 		// An older primary refuses with this error reply. Scripts are excluded, because a script could return the same
 		// text after it has written.
 		r = ForwardReply{Refused: refusedPrimaryChange}

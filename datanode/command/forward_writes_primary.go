@@ -102,15 +102,15 @@ func (e *Executor) executeForwarded(ctx context.Context, s *Session, args [][]by
 			s.stopAttempt(proceed)
 			return ForwardReply{}, true
 		}
-		if refused := e.refuseOrAwaitPromotion(ctx, s); refused != "" {
+		if refused := e.refuseOrAwaitPrimaryRole(ctx, s); refused != "" {
 			return ForwardReply{Refused: refused, Args: s.request.args}, false
 		}
 	}
 }
 
-// refuseOrAwaitPromotion handles an outcome that leaves the wait to the replica. It returns the reason for refusing the command, or ""
+// refuseOrAwaitPrimaryRole handles an outcome that leaves the wait to the replica. It returns the reason for refusing the command, or ""
 // if the command may be tried again because this node has begun to accept writes.
-func (e *Executor) refuseOrAwaitPromotion(ctx context.Context, s *Session) (refused string) {
+func (e *Executor) refuseOrAwaitPrimaryRole(ctx context.Context, s *Session) (refused string) {
 	reason := s.outcome.reason
 	s.stopAttempt(proceed)
 	if reason == waitSeal {
@@ -119,7 +119,7 @@ func (e *Executor) refuseOrAwaitPromotion(ctx context.Context, s *Session) (refu
 	if reason == waitArrival {
 		return refusedNotArrived
 	}
-	switch err := e.awaitPromotion(ctx, s); {
+	switch err := e.awaitPrimaryRole(ctx, s); {
 	case errors.Is(err, ErrLoading):
 		return refusedLoading
 	case err != nil:
@@ -246,7 +246,7 @@ func (s *Session) takeReply() []byte {
 	switch {
 	case s.Out.Len() > largeReply:
 		return s.Out.Take()
-	case s.conn.closing: // The reply is the error for an oversized reply. Remove its claim that the connection ends.
+	case s.conn.closing: // The reply is the error for an oversized reply. Remove its remark that the connection ends.
 		return bytes.Replace(s.Out.Bytes(), []byte(connectionEnds), nil, 1)
 	}
 	return append([]byte(nil), s.Out.Bytes()...)

@@ -374,18 +374,18 @@ func TestGroupReadsAreAnswered(t *testing.T) {
 		t.Error("the connection goes on")
 	}
 	pending(0)
-	for _, history := range []bool{false, true} {
+	for _, rereads := range []bool{false, true} {
 		for got := 0; got < entries; {
 			id := ">"
-			if history {
+			if rereads {
 				id = fmt.Sprint(got, "-0")
 			}
 			reply := b.Do(t, s, "XREADGROUP", "GROUP", "g", "c", "COUNT", "1000000", "STREAMS", "k", id)
 			n := strings.Count(reply, value)
 			if n == 0 || n == entries || len(reply) > 2*share {
-				t.Fatalf("behind %d entries (history: %v) come %d in %d bytes", got, history, n, len(reply))
+				t.Fatalf("behind %d entries (read again: %v) come %d in %d bytes", got, rereads, n, len(reply))
 			}
-			if got += n; history {
+			if got += n; rereads {
 				pending(entries)
 			} else {
 				pending(got)

@@ -55,7 +55,7 @@ type Node interface {
 }
 
 // StoreHandle keeps one store open, together with a view of the metadata that is at least as new as the store's data.
-// Both stay readable until Release, which must not block. A promotion or demotion of the node waits for all handles. So
+// Both stay readable until Release, which must not block. A change of the node's role waits for all handles. So
 // a caller must release its handle before it waits for a client or a new primary.
 type StoreHandle interface {
 	View() *tenant.View

@@ -53,7 +53,7 @@ const (
 
 	// The remaining waits are never an outcome.
 
-	waitPromotion   // A forwarded command has reached a primary that accepts no writes yet (primary_change_retry.go).
+	waitPrimaryRole // A forwarded command has reached a primary that accepts no writes yet (primary_change_retry.go).
 	waitReplicas    // WAIT or WAITAOF counts acknowledgements (cmd_wait.go).
 	waitPrimaryCall // The command is blocked on the primary (forward_session.go).
 	waitNextEpoch   // The epoch has ended before the write was confirmed (primary_change_unconfirmed_writes.go).

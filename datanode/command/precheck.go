@@ -184,7 +184,7 @@ func checkMembers(c *candidate) string {
 	}
 	writes := c.writes(c.dest.shard)
 	takes := func() bool { return c.store.HasWriteQuorum(c.session.ns.durability) }
-	// If the store is not yet the primary, the write waits for the promotion instead.
+	// If the store is not yet the primary, the write waits for it to take that role instead.
 	if writes && !takes() && c.store.Role() == store.Primary && !takes() {
 		return string(errNoReplicas)
 	}

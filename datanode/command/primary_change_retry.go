@@ -37,7 +37,7 @@ const (
 )
 
 // refusalTimeMax is how long it takes at most until a retry is refused. A command that takes longer has been blocked on its keys.
-const refusalTimeMax = 2 * promotionWait
+const refusalTimeMax = 2 * primaryRoleWait
 
 // isPrimaryChange reports whether err means that a batch was refused because of a switchover or failover.
 func isPrimaryChange(err error) bool {
@@ -166,14 +166,14 @@ func (e *Executor) canRetry(s *Session, again time.Time) (yes bool, other <-chan
 	return outage.TermOf(handle.Group()) != s.request.refusedBy || !e.env.Clock().Before(again), other
 }
 
-// promotionWait is how long a forwarded command waits on a new primary that doesn't accept writes yet. The view names a
+// primaryRoleWait is how long a forwarded command waits on a new primary that doesn't accept writes yet. The view names a
 // node as the primary before its store takes that role.
-const promotionWait = time.Second
+const primaryRoleWait = time.Second
 
-// awaitPromotion waits until this node, which its view names as the primary, accepts writes. It returns an error if the
-// node is not the primary, is stepping down, or takes longer than promotionWait.
-func (e *Executor) awaitPromotion(ctx context.Context, s *Session) error {
-	return e.wait(ctx, s, waitPromotion, 0, func(ctx context.Context) error {
+// awaitPrimaryRole waits until this node, which its view names as the primary, accepts writes. It returns an error if the
+// node is not the primary, is stepping down, or takes longer than primaryRoleWait.
+func (e *Executor) awaitPrimaryRole(ctx context.Context, s *Session) error {
+	return e.wait(ctx, s, waitPrimaryRole, 0, func(ctx context.Context) error {
 		for ctx.Err() == nil {
 			viewChanged := e.node.Changed()
 			handle, err := e.node.Acquire(s.auth.grant.NamespaceID)

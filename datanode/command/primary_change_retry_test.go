@@ -302,7 +302,7 @@ func TestErrorAfterWaitingForPrimary(t *testing.T) {
 }
 
 // A node that is slow to take over is not a read-only replica.
-func TestErrorOfSlowPromotion(t *testing.T) {
+func TestErrorOfSlowNewPrimary(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		h := hold(t)
 		h.old.Node.Data.StopWrites(store.Replica)

@@ -37,7 +37,7 @@ const (
 const errScriptAwaited = Error("TRYAGAIN the script was aborted because it was holding up replication, a role change or the shutdown of this node; nothing was written")
 
 // scriptGrace is how long a script may always run. After that, it is aborted if it holds up the store, for example
-// during a promotion or demotion.
+// during a change of the node's role.
 const scriptGrace = 100 * time.Millisecond
 
 // errRestartBatch abandons a batch. Nothing is committed, and the current command or MULTI runs again in a new batch.

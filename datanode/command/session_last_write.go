@@ -154,7 +154,7 @@ func (e *Executor) awaitForwardedWrites(ctx context.Context, s *Session) int {
 		return 0
 	}
 	// A primary that is gone may never send the write. The replica must then serve its data to the other connections,
-	// which would otherwise fail until an operator promotes a node. A read barrier stays, because WAIT has promised its write.
+	// which would otherwise fail until an operator chooses a new primary. A read barrier stays, because WAIT has promised its write.
 	if err == nil || !s.conn.hurried.Load() && !e.node.Facts().SourceUp {
 		s.ns.state.forwarded.Forget(w.shared)
 	}

@@ -247,7 +247,7 @@ func TestWaitingReadNoticesALostWrite(t *testing.T) {
 }
 
 // The view names a new primary before that node has applied the rest of its log.
-func TestReadDuringAPromotion(t *testing.T) {
+func TestReadWhileNewPrimaryCatchesUp(t *testing.T) {
 	_, replica := laggingPair(t)
 	s := replica.Session(t, commandtest.AWriteSecret)
 	exectest.Expect(t, replica, s, "SET k v", "+OK")

@@ -60,8 +60,8 @@ var waitRules = [stopReasons]waitRule{
 	waitScript:      {timeout: func(e *Executor) time.Duration { return e.tunables.BusyReplyThreshold() }, afterTimeout: errBusy, atShutdown: errClosingSoon, flags: notBegun | listed},
 	waitSubscribers: {flags: notBegun | brief}, // Package resp limits this wait.
 	waitRedirect:    {timeout: scaled(redirectDelay), flags: notBegun | closeAtEOF | listed},
-	waitPrimary:     {timeout: (*Executor).HoldTimeout, afterTimeout: errPromotion, atShutdown: errPromotion, flags: notBegun | closeAtEOF | listed},
-	waitPromotion:   {timeout: scaled(promotionWait)},
+	waitPrimary:     {timeout: (*Executor).HoldTimeout, afterTimeout: errPrimaryChanging, atShutdown: errPrimaryChanging, flags: notBegun | closeAtEOF | listed},
+	waitPrimaryRole: {timeout: scaled(primaryRoleWait)},
 	waitSeal:        {timeout: (*Executor).HoldTimeout, afterTimeout: errSealed, atShutdown: errSealed, flags: notBegun | listed},
 	waitArrival:     {timeout: (*Executor).HoldTimeout, afterTimeout: errNotArrived, atShutdown: errNotArrived, flags: notBegun | listed},
 	waitRoom: {

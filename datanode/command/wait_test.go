@@ -167,7 +167,7 @@ var waitCases = map[string]struct {
 		prepare: func(*testing.T, *waitScene) {},
 		line:    "BLPOP l 7", timeout: timedReply{7 * time.Second, "*-1"},
 	},
-	"promotion": {
+	"primary role": {
 		prepare: func(t *testing.T, w *waitScene) { // The view names the new primary, but its store never takes that role.
 			exectest.Expect(t, w.new, w.new.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1")
 			w.new.Node.Data.StopWrites(store.Replica)
@@ -320,7 +320,7 @@ func testWait(t *testing.T, name, end string) {
 	case "shutdown":
 		want = c.shutdown
 		w.s.InterruptWaits()
-		if name == "promotion" {
+		if name == "primary role" {
 			w.new.Executor.InterruptForwardedSessions()
 		}
 	case "disconnect":
@@ -335,7 +335,7 @@ func testWait(t *testing.T, name, end string) {
 	if name == "export" && len(sent) > 0 { // It sends its reply itself.
 		got = <-sent
 	}
-	if name == "promotion" && end == "timeout" { // The replica's retries have a random backoff.
+	if name == "primary role" && end == "timeout" { // The replica's retries have a random backoff.
 		took = max(took, want.after)
 	}
 	if took != want.after || !strings.HasPrefix(got, want.reply) || (got == "") != (want.reply == "") {

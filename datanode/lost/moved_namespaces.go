@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// A group's log is the history of a namespace only for as long as the namespace stays in the group. It doesn't show
+// A group's log has all writes to a namespace only for as long as the namespace stays in the group. It doesn't show
 // what clients did in another group, not even after the namespace has returned. So a list records the move that had
 // brought each of its namespaces here (Summary.PlacedBy). Every later move or assignment changes that number in the
 // namespace's placement and in the owner's copy. From then on the namespace's listed keys are Unknown.

@@ -46,7 +46,7 @@ func TestTailWithDroppedCopy(t *testing.T) {
 	}
 }
 
-// A forced promotion may lose the arrival of a namespace. If the move was switched, this node may have the only copy.
+// A forced failover may lose the arrival of a namespace. If the move was switched, this node may have the only copy.
 func TestTailWithArrival(t *testing.T) {
 	k, found := newForkedFixture(t, vfs.NewMem())
 	k.arrive(10)

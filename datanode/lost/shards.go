@@ -14,7 +14,8 @@ import (
 )
 
 // A list names each key by its shard, as the log does, while operators see and name namespaces. A key is written to the
-// shard that has its slot now. A split ends the parent's history as a move does, so its listed keys become Unknown.
+// shard that has its slot now. After a split, as after a move, the log lacks the later writes, so the parent's listed keys
+// become Unknown.
 
 // errSplit takes the place of errMoved after a split.
 var errSplit = errors.New("the key's shard has been split, so the key may have changed since the failover: use --into to copy the lost value into another namespace for comparison, or --overwrite to replace the current value")

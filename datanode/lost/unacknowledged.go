@@ -48,7 +48,7 @@ func (m *Manager) markUnacknowledged(ctx context.Context, s *store.Store, t tail
 	}
 	f := failover{view: v, self: m.cfg.NodeID}
 	for g := range v.Groups() {
-		if r, ok := group.RecordOf(g); ok && r.History == s.Log().State().History { // A forced promotion begins another history.
+		if r, ok := group.RecordOf(g); ok && r.History == s.Log().State().History { // A forced failover begins another history.
 			f.record = r
 		}
 	}

@@ -34,7 +34,7 @@ func TestNeverAcknowledged(t *testing.T) {
 		{"a change long before the write", func(w *world) { w.namespace.ModifiedRevision = 15 }, true},
 		{"a change before the epoch", func(w *world) { w.namespace.ModifiedRevision, w.namespace.ModifiedMs = 9, now-1000 }, true},
 		{"restored metadata", func(w *world) { w.cluster.ModifiedRevision = 18 }, false},
-		{"a forced promotion", func(w *world) { w.record = group.Record{} }, false},
+		{"a forced failover", func(w *world) { w.record = group.Record{} }, false},
 		{"a primary that lost the entry within its epoch", func(w *world) { w.record.Epochs[1].Index = 101 }, false},
 		{"a power cut", powerCut, false},
 		{"a power cut, seen by the former primary", func(w *world) { powerCut(w); w.self = "a" }, true},

@@ -26,7 +26,7 @@ type record struct {
 	HasData     bool            `json:"has_data,omitempty"`
 	Joined      json.RawMessage `json:"joined,omitempty"`    // The last JoinResponse.
 	Removed     bool            `json:"removed,omitempty"`   // The cluster has refused the node since that join.
-	Successor   []byte          `json:"successor,omitempty"` // The HistoryClaim of a promotion that has replaced the view.
+	Successor   []byte          `json:"successor,omitempty"` // The claim (atollpb.HistoryClaim) of a promotion that has replaced the view.
 	Checksum    string          `json:"checksum"`            // CRC-32C in hex, computed with this field empty.
 }
 

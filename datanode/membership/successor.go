@@ -23,7 +23,7 @@ func (i *Identity) Successor() (*atollpb.HistoryClaim, error) {
 	return claim, nil
 }
 
-// RecordSuccessor durably records the promoted history that has replaced the node's view. nil removes the record.
+// RecordSuccessor durably records the promoted lineage that has replaced the node's view. nil removes the record.
 func (i *Identity) RecordSuccessor(claim *atollpb.HistoryClaim) error {
 	encoded, err := proto.Marshal(claim)
 	if err != nil {

@@ -44,7 +44,7 @@ type cluster struct {
 	group    *atollpb.Group
 	spaces   []*atollpb.Namespace
 	nodes    map[string]*node
-	metadata string            // History id of the metadata service. Empty means "m".
+	metadata string            // Lineage id of the metadata. Empty means "m".
 	records  *fakeMetadata     // nil for a legacy group.
 	disks    map[string]string // Overrides incarnations by node id. "" means a removed node. The default is the node's id.
 	format   uint64            // The cluster's format version. 0 means 1.
@@ -490,7 +490,7 @@ func newLegacyPair(t *testing.T) (c *cluster, a, b *node) {
 	return c, a, b
 }
 
-// force promotes the node to in a new history, like an operator who accepts data loss. Only the nodes in see get the new view.
+// force performs a forced failover into a new history, like an operator who accepts data loss. Only the nodes in see get the new view.
 func (c *cluster) force(to *node, history string, see ...*node) {
 	c.change(func() {
 		c.group = &atollpb.Group{

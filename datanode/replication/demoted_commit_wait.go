@@ -8,7 +8,7 @@ import (
 )
 
 // demotedWaiter is the CommitWaiter of a former primary that continues to serve its store as a replica, and of a node
-// whose promotion is under way or has failed. The store may have applied entries that the group never committed and that the
+// that is becoming the primary or has failed to. The store may have applied entries that the group never committed and that the
 // next primary lacks. Replies that depend on such entries wait until that primary confirms them, and fail if a full sync replaces
 // the store.
 type demotedWaiter struct {

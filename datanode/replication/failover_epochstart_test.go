@@ -42,7 +42,7 @@ func (n *node) aboutToLead() bool {
 }
 
 // A transaction that began on a replica follows a replica's rules until it ends. It must not wait for the in-sync set while
-// the node is being promoted: the promotion waits for the transaction, so that would deadlock.
+// the node is becoming the primary: the epoch start waits for the transaction, so that would deadlock.
 func TestReadAcrossEpochStart(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, nodes := newGroup(t, "a", "b")

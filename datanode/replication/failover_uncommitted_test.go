@@ -12,15 +12,15 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// A node applies its uncommitted entries before it leads. If its promotion then fails, the next primary may lack them.
-func TestFailedPromotionShowsOnlyCommitted(t *testing.T) {
+// A node applies its uncommitted entries before it leads. If it then fails to start its epoch, the next primary may lack them.
+func TestFailedEpochStartShowsOnlyCommitted(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, nodes := newGroup(t, "a", "b", "x")
 		a, b, x := nodes[0], nodes[1], nodes[2]
-		var failPromotion atomic.Bool
+		var failEpochStart atomic.Bool
 		c.down(b)
 		b.fs = watchedFS{b.mem, func(path string) {
-			if strings.HasSuffix(path, voteFile) && failPromotion.Swap(false) {
+			if strings.HasSuffix(path, voteFile) && failEpochStart.Swap(false) {
 				// The applier waits for this lock, so the fence comes before the start of the epoch.
 				read := b.begin("k", store.Replicated)
 				go func() {
@@ -42,7 +42,7 @@ func TestFailedPromotionShowsOnlyCommitted(t *testing.T) {
 		eventually(t, "b to have it", func() bool { return b.member.Store().Log().State().Last >= last })
 		c.down(a)
 		c.fence(b)
-		failPromotion.Store(true)
+		failEpochStart.Store(true)
 		c.choose(a)
 		eventually(t, "b to give up", func() bool { return b.member.Status().Note == reasonNoPrimary })
 
@@ -55,10 +55,10 @@ func TestFailedPromotionShowsOnlyCommitted(t *testing.T) {
 				t.Errorf("%s, a read of the uncommitted entry ends with %v", when, err)
 			}
 			if waited := time.Since(began); waited > 0 {
-				t.Errorf("%s, the read would have delayed a promotion for %v", when, waited)
+				t.Errorf("%s, the read would have delayed an epoch start for %v", when, waited)
 			}
 		}
-		expectHidden("after the failed promotion")
+		expectHidden("after the failed epoch start")
 		c.down(b)
 		c.up(b)
 		expectHidden("after a restart")

@@ -296,7 +296,7 @@ func TestAcksAreForgottenOnDemotion(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
 		o := k.m.source
 		for _, late := range []bool{false, true} {
-			o.promote(k.Store)
+			o.startServing(k.Store)
 			_, demoted, err := o.servingStore("c", "a", rpc.WireVersion)
 			must(t, err)
 			s := &followerState{disk: "b/b", demoted: demoted}

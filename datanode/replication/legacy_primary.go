@@ -104,7 +104,7 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 }
 
 // legacyStayPrimary keeps this node the primary of a group without automatic failover. The node accepts writes, except
-// while another node is being promoted.
+// during a switchover to another node.
 func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atollpb.Group, v *tenant.View) error {
 	// A restarted node may have acknowledged entries that it hasn't applied yet, if the group had a record before the
 	// metadata was restored. It must not answer reads without them.
@@ -130,7 +130,7 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 		if err := m.dropUnfinishedSyncs(ctx); err != nil { // The previous process may have exited before this step.
 			return err
 		}
-		if p == nil { // During a promotion, the log's end may already have been reported as final.
+		if p == nil { // During a switchover, the log's end may already have been reported as final.
 			s.ResumeAsPrimary()
 		}
 		m.cfg.Logger.Info("goes on as the primary", "epoch", g.GetEpoch(), "index", s.Applied().Index)
@@ -138,7 +138,7 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 	if err := m.writeLegacyState(g.GetEpoch(), v); err != nil {
 		return err
 	}
-	m.source.promote(s)
+	m.source.startServing(s)
 	m.differences.reset()
 	if p != nil {
 		s.StopWrites(store.Quiesced)
@@ -181,7 +181,7 @@ func (m *Member) legacyRequestEpoch(ctx context.Context, s *store.Store, g *atol
 }
 
 // legacyStateOf returns the expected content of primary.json. A restarted process continues its epoch only if the file
-// matches. The content includes the metadata's history id, because metadata that was restored from a backup may not
+// matches. The content includes the metadata's lineage id, because metadata that was restored from a backup may not
 // know of later primaries.
 func (m *Member) legacyStateOf(epoch uint64, v *tenant.View) legacyNote {
 	boot := m.cfg.BootID + " " + v.Cluster().GetMetadataHistoryId()

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-func TestPlannedPromotion(t *testing.T) {
+func TestLegacySwitchover(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
 		c.change(func() {
@@ -148,8 +148,8 @@ func TestRestartedPrimary(t *testing.T) {
 	})
 }
 
-// A broken stream may leave unapplied entries in a replica's log. A forced promotion applies them.
-func TestForcedPromotionAppliesRemainingEntries(t *testing.T) {
+// A broken stream may leave unapplied entries in a replica's log. A forced failover applies them.
+func TestForcedFailoverAppliesRemainingEntries(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
 		s := b.member.Store()
@@ -172,7 +172,7 @@ func TestForcedPromotionAppliesRemainingEntries(t *testing.T) {
 	})
 }
 
-// The metadata service is restored to its state before a forced promotion. The last primary resumes as soon as the metadata
+// The metadata service is restored to its state before a forced failover. The last primary resumes as soon as the metadata
 // names it again. Its replica refuses to lead, and waits for the operator.
 func TestOlderGroup(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
@@ -205,10 +205,10 @@ func TestOlderGroup(t *testing.T) {
 func TestQuiescedRestart(t *testing.T) {
 	inParallel(t, func(t *testing.T) {
 		c, a, _ := newLegacyPair(t)
-		promotion := func(p *atollpb.Promotion) {
+		setSwitchover := func(p *atollpb.Promotion) {
 			c.change(func() { c.group.Promotion = p }, a)
 		}
-		promotion(&atollpb.Promotion{Target: "b", Revision: 7})
+		setSwitchover(&atollpb.Promotion{Target: "b", Revision: 7})
 		eventually(t, "the primary to quiesce", func() bool { return a.member.Status().Quiesced == 7 })
 		end := a.member.Store().Log().State().Last
 		for range 3 {
@@ -232,7 +232,7 @@ func TestQuiescedRestart(t *testing.T) {
 				t.Fatalf("the log ends at %d, it was final at %d", got, end)
 			}
 		}
-		promotion(nil)
+		setSwitchover(nil)
 		eventually(t, "the primary to go on", a.writable)
 		a.put(100, 110)
 	})

@@ -76,7 +76,7 @@ func (n *node) lostOf(op atollpb.LostOp, more func(*atollpb.LostRequest)) (lists
 	return nil, nil, 0
 }
 
-// failedOver returns two nodes after a forced promotion of b, which never received the last writes of the former primary a.
+// failedOver returns two nodes after a forced failover to b, which never received the last writes of the former primary a.
 // Node b has taken more writes since, and a is stopped.
 func failedOver(t *testing.T) (c *cluster, a, b *node) {
 	c = newCluster(t)
@@ -225,7 +225,7 @@ func TestLostWritesOverwriteInOrder(t *testing.T) {
 	})
 }
 
-// If another node is promoted while a node has a complete but uninstalled full sync, the node preserves the staged data in a save.
+// If another node becomes the primary while a node has a complete but uninstalled full sync, the node preserves the staged data in a save.
 func TestLostWritesOfAFullSync(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -258,8 +258,8 @@ func TestLostWritesOfAFullSync(t *testing.T) {
 	})
 }
 
-// If an operator promotes a node during a full sync, the node serves its older data, and preserves the newer staged data in a save.
-func TestPromotedDuringAFullSync(t *testing.T) {
+// If an operator forces a node to be primary during a full sync, the node serves its older data, and preserves the newer staged data in a save.
+func TestForcedFailoverDuringAFullSync(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)
 		a, b := c.add("a"), c.add("b")

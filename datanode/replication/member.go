@@ -114,7 +114,7 @@ type Status struct {
 	SourceUp bool
 	Heard    time.Time // When the last message from the primary arrived.
 	CaughtUp time.Time // When this replica last had the primary's entire log.
-	Quiesced uint64    // The revision of the promotion for which this primary has stopped writes, or 0.
+	Quiesced uint64    // The revision of the switchover for which this primary has stopped writes, or 0.
 }
 
 // NewMember returns a Member. Call Open and then Run to start it.

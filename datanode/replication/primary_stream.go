@@ -25,10 +25,10 @@ import (
 )
 
 const (
-	heartbeatEvery   = 250 * time.Millisecond
-	silenceMax       = 5 * time.Second // A stream is closed after its peer has been silent for this long.
-	commitLate       = time.Millisecond
-	promotionWaitMax = time.Second
+	heartbeatEvery     = 250 * time.Millisecond
+	silenceMax         = 5 * time.Second // A stream is closed after its peer has been silent for this long.
+	commitLate         = time.Millisecond
+	primaryRoleWaitMax = time.Second
 )
 
 // source is the primary's side of replication. It streams the log to followers, and sends checkpoints to followers that
@@ -39,16 +39,16 @@ type source struct {
 	// senders lists the log streams for the committer, or is nil if there is none. It is replaced under mu.
 	senders atomic.Pointer[[]*sender]
 
-	mu          sync.Mutex
-	store       *store.Store  // Nil unless this node is the primary.
-	demoted     chan struct{} // Closed when this node stops being the primary.
-	followers   map[*followerState]struct{}
-	checkpoints map[string]*checkpoint
-	making      chan struct{} // A semaphore that is held while a checkpoint is being made.
-	failingBack chan struct{} // A semaphore: see awaitFailbackTurn.
-	closed      bool
-	acked       ackSignals
-	promoted    broadcast.Signal // Wakes the calls that wait for this node to become the primary.
+	mu            sync.Mutex
+	store         *store.Store  // Nil unless this node is the primary.
+	demoted       chan struct{} // Closed when this node stops being the primary.
+	followers     map[*followerState]struct{}
+	checkpoints   map[string]*checkpoint
+	making        chan struct{} // A semaphore that is held while a checkpoint is being made.
+	failingBack   chan struct{} // A semaphore: see awaitFailbackTurn.
+	closed        bool
+	acked         ackSignals
+	becamePrimary broadcast.Signal // Wakes the calls that wait for this node to become the primary.
 	// ackedByDisk holds the last index that each follower acknowledged on its finished streams. The key identifies the
 	// follower's data directory.
 	ackedByDisk map[string]uint64
@@ -97,8 +97,8 @@ var (
 	errDemoted    = status.Error(codes.FailedPrecondition, "this node is no longer the primary")
 )
 
-// promote makes the source accept followers, and serve them from s.
-func (o *source) promote(s *store.Store) {
+// startServing makes the source accept followers, and serve them from s.
+func (o *source) startServing(s *store.Store) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.store == s || o.closed {
@@ -108,7 +108,7 @@ func (o *source) promote(s *store.Store) {
 	o.demoted = make(chan struct{})
 	s.SetAppendListener(o.entryAppended)
 	o.m.barriers.Lift(s.Applied().Index)
-	o.promoted.Wake()
+	o.becamePrimary.Wake()
 }
 
 // demote ends all streams to followers, and refuses new ones.
@@ -155,15 +155,15 @@ func (o *source) servingStore(clusterID, nodeID string, wireVersion uint32) (*st
 // cluster id or node id doesn't match, or this node is not the primary.
 //
 // Callers turn to a new primary shortly before it has taken that role. If this node's view already names it as the primary,
-// the call waits for at most promotionWaitMax.
+// the call waits for at most primaryRoleWaitMax.
 func (m *Member) PrimaryStore(ctx context.Context, clusterID, toNodeID string, wireVersion uint32) (*store.Store, error) {
-	ctx, cancel := context.WithTimeout(ctx, m.cfg.TimeoutScale.Scale(promotionWaitMax))
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.TimeoutScale.Scale(primaryRoleWaitMax))
 	defer cancel()
-	promoted := m.source.promoted.Next()
+	becamePrimary := m.source.becamePrimary.Next()
 	s, _, err := m.source.servingStore(clusterID, toNodeID, wireVersion)
 	if errors.Is(err, errNotPrimary) && m.placement().Group.GetPrimary() == m.cfg.NodeID {
 		select {
-		case <-promoted:
+		case <-becamePrimary:
 			s, _, err = m.source.servingStore(clusterID, toNodeID, wireVersion)
 		case <-ctx.Done():
 		}

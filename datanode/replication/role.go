@@ -131,7 +131,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, record gro
 	if err := m.votes.recordFollowing(record.Epoch, self); err != nil {
 		return err
 	}
-	// The remaining entries may be uncommitted, and the promotion can still fail. The waiter hides them until they are
+	// The remaining entries may be uncommitted, and the epoch start can still fail. The waiter hides them until they are
 	// committed. After a restart, the state that was just persisted installs the same waiter.
 	s.SetCommitWaiter(demotedWaiter{s, m.cfg.TimeoutScale})
 	if err := m.applyRemainingEntries(ctx, s); err != nil {
@@ -181,8 +181,8 @@ func (m *Member) startServingAsPrimary(ctx context.Context, leader *leaderState)
 		m.votes.recordCaughtUp(leader.epoch)
 	}
 	m.clearUncommitted(leader.store.Applied().Index) // The commit waiter hides those entries now.
-	m.blocked.Store(nil)                             // Before promote wakes the calls that wait for it.
-	m.source.promote(leader.store)
+	m.blocked.Store(nil)                             // Before startServing wakes the calls that wait for it.
+	m.source.startServing(leader.store)
 	m.differences.reset()
 	m.setState(atollpb.NodeState_NODE_STATE_SERVING, "")
 	m.background.Go(func() { leader.run(ctx) })

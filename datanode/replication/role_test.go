@@ -13,7 +13,7 @@ import (
 )
 
 // A restarted replica applies all entries that it had applied before, but none that aren't known to be committed. Once it is
-// promoted, it applies its whole log.
+// the primary, it applies its whole log.
 func TestRestartShowsWhatWasShown(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
@@ -45,7 +45,7 @@ func TestRestartShowsWhatWasShown(t *testing.T) {
 	})
 }
 
-// A replica that restarts without its primary serves its data and reports that, so that it can be promoted. It doesn't serve
+// A replica that restarts without its primary serves its data and reports that, so that it can be made primary. It doesn't serve
 // data that it knows to be from another history.
 func TestReplicaAlone(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
@@ -118,9 +118,9 @@ func TestExpelled(t *testing.T) {
 	}
 }
 
-// A call that reaches a node between its choice as the primary and its promotion waits for the promotion. Other nodes refuse
+// A call that reaches a node after its choice as the primary waits until the node has taken that role. Other nodes refuse
 // the call at once.
-func TestCallWaitsForPromotion(t *testing.T) {
+func TestCallWaitsForPrimaryRole(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
 		call := func() (time.Duration, error) {
@@ -135,13 +135,13 @@ func TestCallWaitsForPromotion(t *testing.T) {
 		a.stop()
 		c.noEpochs.Store(true)
 		c.change(func() { c.group.Primary, c.group.PrimaryIncarnation = b.id, b.id }, b)
-		if took, err := call(); took != promotionWaitMax || !errors.Is(err, errNotPrimary) {
+		if took, err := call(); took != primaryRoleWaitMax || !errors.Is(err, errNotPrimary) {
 			t.Errorf("a node that can't begin its epoch answered %v after %v", err, took)
 		}
 
-		time.AfterFunc(promotionWaitMax/4, func() { c.force(b, "h2", b) })
+		time.AfterFunc(primaryRoleWaitMax/4, func() { c.force(b, "h2", b) })
 		if _, err := call(); err != nil {
-			t.Errorf("a node that is being promoted answered %v", err)
+			t.Errorf("a node that is becoming the primary answered %v", err)
 		}
 	})
 }

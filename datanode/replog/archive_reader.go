@@ -29,7 +29,7 @@ type segmentFile struct {
 
 // Span is a contiguous range of entries.
 type Span struct {
-	History     string // The history ID, which identifies the log's lineage, as of the entry before First.
+	History     string // The ID of the log's history as of the entry before First.
 	First, Last uint64 // Entry indexes, inclusive.
 	FromMS      int64  // The time of the first entry, in Unix milliseconds on its primary.
 	ToMS        int64  // The time of the last entry.

@@ -14,7 +14,7 @@ type Kind uint8
 const (
 	// KindData carries the effects of commands.
 	KindData Kind = 1
-	// KindEpoch is the first entry of an epoch. Its Note holds the history ID, which identifies the lineage of the log.
+	// KindEpoch is the first entry of an epoch. Its Note holds the ID of the log's history.
 	KindEpoch Kind = 2
 	// KindPurge deletes the rows of the namespace named by Subject.
 	KindPurge Kind = 3
@@ -154,8 +154,7 @@ func (e *Entry) Decode(body []byte) error {
 	return nil
 }
 
-// epochHistory returns the history ID, which identifies the log's lineage, from the first entry of an epoch. For any
-// other entry, ok is false.
+// epochHistory returns the ID of the log's history from the first entry of an epoch. For any other entry, ok is false.
 func epochHistory(body []byte) (history string, ok bool, err error) {
 	if Kind(body[0]) != KindEpoch {
 		return "", false, nil

@@ -106,7 +106,7 @@ func (l *Log) prepareTruncation(index uint64) (truncationPoint, error) {
 	return at, nil
 }
 
-// setHistory sets the history ID, which identifies the log's lineage, for the headers of new segments.
+// setHistory sets the ID of the log's history for the headers of new segments.
 func (l *Log) setHistory(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -63,8 +63,8 @@ type Script struct {
 	// Undeclared records that the script has accessed undeclared keys, and Publishes that it has published a message.
 	Undeclared, Publishes atomic.Bool
 	alone                 atomic.Int32 // Only deprecated methods use it.
-	// History says where the script may read the clock.
-	History attempt.History
+	// History is the record of the script's past calls, which says where the script may read the clock.
+	History attempt.PastCalls
 
 	library bool
 	code    atomic.Pointer[Code] // nil while its cache doesn't have it

@@ -252,7 +252,7 @@ func TestPromiseP1RunsOfOlderViews(t *testing.T) {
 }
 
 // A node that is about to lead applies uncommitted entries. A reader that waits for their commit must learn that it
-// delays the promotion.
+// delays the role change.
 func TestUncommittedEntryAnnouncesRoleChange(t *testing.T) {
 	primary := storetest.Open(t)
 	f := follow(t, primary)

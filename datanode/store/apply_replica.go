@@ -42,7 +42,7 @@ func (s *Store) AppendFromPrimary(rec []byte) error {
 }
 
 // On a replica, the applier applies the entries that the log has received from the primary. The applier is the
-// goroutine that calls ApplyTo: that of a replication stream, the log replay in Open, or a newly promoted primary that
+// goroutine that calls ApplyTo: that of a replication stream, the log replay in Open, or a new primary that
 // applies the rest of its log.
 //
 // All rows of a transaction must become visible at once, as they do on the primary. The simple way would be to lock all
@@ -143,7 +143,7 @@ func (s *Store) applyNext(reader *replog.Reader) error {
 	}
 	if entry.Index > s.log.CommitIndexGivenLast(entry.Index) { // The entry isn't known to be committed.
 		s.waiter.inherited.Store(entry.Index)
-		// If the store has readers, this is part of a promotion. A reader that waits for a commit must give up.
+		// If the store has readers, the node is becoming the primary. A reader that waits for a commit must give up.
 		s.life.stopping.Add(1)
 		defer s.life.stopping.Add(-1)
 	}

@@ -14,7 +14,7 @@ import (
 type Checkpoint struct {
 	From    Applied // The files contain the writes of all entries up to this one.
 	To      uint64  // Index of the last entry whose writes the files may contain.
-	History string  // The history ID, which identifies the log's lineage, as of entry To.
+	History string  // The ID of the log's history as of entry To.
 	Pin     *replog.Pin
 }
 

@@ -54,8 +54,8 @@ func TestManySmallRows(t *testing.T) {
 	}
 }
 
-// A promotion can race with a replica's applier, and succeeds only once the whole log is applied. ApplyTo fails after a
-// promotion, and after Close.
+// BeginEpoch can race with a replica's applier, and succeeds only once the whole log is applied. ApplyTo fails after
+// BeginEpoch, and after Close.
 func TestRoleChangesAgainstApplying(t *testing.T) {
 	primary := storetest.Open(t)
 	for i := range 300 {

@@ -73,7 +73,7 @@ func (s *Store) SetCommitWaiter(k CommitWaiter) { s.waiter.current.Store(&k) }
 func (s *Store) SetNextCommitWaiter(k CommitWaiter) { s.waiter.next.Store(&k) }
 
 // installNextCommitWaiter installs the CommitWaiter of a new primary. inherited is the index of the last entry that the log had
-// before the promotion. The store doesn't know which keys the earlier entries changed, so every read at the level
+// before the role change. The store doesn't know which keys the earlier entries changed, so every read at the level
 // Replicated or above waits until the group has committed all of them. No transaction may be running.
 func (s *Store) installNextCommitWaiter(inherited uint64) {
 	if waiter := s.waiter.next.Swap(nil); waiter != nil {
@@ -189,7 +189,7 @@ func (tx *Tx) readDependency() uint64 {
 }
 
 // dependsOnNextPrimary reports whether the transaction may have read an uncommitted entry on a node that isn't the primary. It
-// must not wait inside the store then: this node may be the next primary, and its promotion waits for the transaction.
+// must not wait inside the store then: this node may be the next primary, and its role change waits for the transaction.
 func (tx *Tx) dependsOnNextPrimary() bool {
 	if tx.dependsOn == 0 || tx.store.Role() == Primary {
 		return false

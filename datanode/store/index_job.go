@@ -47,7 +47,7 @@ type indexing struct {
 	live         *slotcache.Cache[*liveIndexRows]
 	liveBytesMax int // For one keyspace.
 
-	// queue has the keyspaces that may have background work, by the time since opened. A replica collects them until it is promoted.
+	// queue has the keyspaces that may have background work, by the time since opened. A replica collects them until it becomes the primary.
 	queue  duequeue.Queue[*keyspace]
 	opened time.Time
 }

@@ -40,7 +40,7 @@ func (e *Edit) Hash() uint64 {
 // The deletion of an expired key is not reported, because no client requested it, and the key expires in the same way
 // on every node. Keys of a database that a later entry has emptied aren't reported either, because that later entry
 // reports the whole database. The entries of a move have no edits, because no client of this group made them. So the
-// edits are a namespace's whole history only while it stays in this group.
+// edits cover all of a namespace's changes only while it stays in this group.
 func (s *Store) EachChange(e *replog.Entry, yield func(Edit) bool) error {
 	if !mayHaveEdits(e) {
 		return nil

@@ -10,7 +10,7 @@ import (
 )
 
 // A namespace that a move has touched has a sysCopy row, which holds a placement.Copy: a version byte, the phase, Move
-// and SealedBy as varints, and the metadata history's ID. In version 2, which only the children of splits use, three more
+// and SealedBy as varints, and the metadata's lineage ID. In version 2, which only the children of splits use, three more
 // varints precede that ID: the namespace, first slot and last slot of Origin. The row is written only by exclusive
 // transactions, so it doesn't change while a transaction holds the namespace's gate.
 const copyVersion, copyVersionOrigin = 1, 2

@@ -40,7 +40,7 @@ type Store struct {
 
 	// versions is the highest version that any value with sub rows has got. A primary's transactions draw new versions
 	// from it. Every log entry carries its value, and apply raises it to the entry's, so neither a restarted nor a
-	// newly promoted primary reuses a version that is in its data.
+	// newly chosen primary reuses a version that is in its data.
 	versions  atomic.Uint64
 	spilling  sync.Map // Version numbers of large values that are still being written. Garbage collection skips them.
 	pace      writePace

@@ -61,7 +61,7 @@ func (s *Store) sweepLoop(ctx context.Context) {
 			continue
 		}
 		s.sweeper.mu.Lock()
-		s.surveyLoadedKeyspaces() // A replica is then ready for its promotion.
+		s.surveyLoadedKeyspaces() // A replica is then ready to become the primary.
 		s.sweeper.mu.Unlock()
 	}
 }

@@ -23,7 +23,7 @@ const (
 	watchBackoffMax = 2 * time.Second
 	// watchSilenceMax is how long a stream may be silent before the next metadata node is tried. Heartbeats come every
 	// second. The timeout is short because the metadata node may have failed together with the primary, and this node
-	// must then learn quickly whether it is promoted.
+	// must then learn quickly whether it is the new primary.
 	watchSilenceMax = 2500 * time.Millisecond
 	// watchBuffer is the number of frames that can queue up during an install.
 	watchBuffer = 256
@@ -70,7 +70,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 			return fmt.Errorf("watch metadata: %w", err)
 		}
 		w.router.Record(w.cluster(), address, progress)
-		if errors.Is(err, errHistoryRefused) { // Each attempt downloads a full view.
+		if errors.Is(err, errLineageRefused) { // Each attempt downloads a full view.
 			progress = false
 		}
 		if progress {

@@ -16,8 +16,8 @@ const abandonedDir = "view.abandoned"
 // errOtherBranch refuses a change that doesn't continue the current view.
 var errOtherBranch = errors.New("the update belongs to another branch or an earlier history of the metadata")
 
-// errHistoryRefused wraps an error of the check that GuardHistory has set.
-var errHistoryRefused = errors.New("the new history is not installed")
+// errLineageRefused wraps an error of the check that GuardHistory has set.
+var errLineageRefused = errors.New("the new history is not installed")
 
 // Claim returns the view's position in the metadata's lineage, with the node id left empty. It returns nil if v is nil.
 func (v *View) Claim() *atollpb.HistoryClaim {
@@ -27,7 +27,7 @@ func (v *View) Claim() *atollpb.HistoryClaim {
 	return lineage.Of(v.cluster, v.revision)
 }
 
-// checkBranch returns an error unless c belongs to v's branch of the metadata, or to a later history. Each stream is
+// checkBranch returns an error unless c belongs to v's branch of the metadata, or to a later lineage. Each stream is
 // checked when it begins, but that isn't enough: a node receives changes from a metadata node and from its primary at
 // the same time, and one of them may move the view to another branch.
 func (v *View) checkBranch(c *Change) error {
@@ -50,22 +50,22 @@ func (v *View) checkBranch(c *Change) error {
 	return nil
 }
 
-// GuardHistory makes Install fail if check refuses a view of another history. check runs with the lock of s held.
+// GuardHistory makes Install fail if check refuses a view of another lineage. check runs with the lock of s held.
 func (s *Views) GuardHistory(check func(old, next *View) error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.historyGuard = check
+	s.lineageGuard = check
 }
 
-func (s *Views) checkHistoryGuard(old, next *View) error {
-	if s.historyGuard == nil || old == nil {
+func (s *Views) checkLineageGuard(old, next *View) error {
+	if s.lineageGuard == nil || old == nil {
 		return nil
 	}
 	if old.cluster.GetMetadataHistoryId() == next.cluster.GetMetadataHistoryId() {
 		return nil
 	}
-	if err := s.historyGuard(old, next); err != nil {
-		return fmt.Errorf("%w: %w", errHistoryRefused, err)
+	if err := s.lineageGuard(old, next); err != nil {
+		return fmt.Errorf("%w: %w", errLineageRefused, err)
 	}
 	return nil
 }

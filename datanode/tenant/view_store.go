@@ -39,7 +39,7 @@ type Views struct {
 	// than this node had, and then give the same ids to other namespaces. The node's rows still have the old ids, which
 	// only this view explains. See keepAbandoned and ForData.
 	abandoned atomic.Pointer[View]
-	// frozen is the argument of Freeze, or 0. Install refuses every view whose history began at or before this
+	// frozen is the argument of Freeze, or 0. Install refuses every view whose lineage began at or before this
 	// revision. It is written under mu, so no such install is in progress once Freeze has returned.
 	frozen atomic.Uint64
 
@@ -60,12 +60,12 @@ type Views struct {
 	// brings an older view up to date. A full view empties it, because it doesn't say what has changed.
 	ring      []*Change
 	ringItems int // The number of records in ring.
-	history   history
+	past      pastViews
 	// broken is the error of a failed write, or is set by Close. After a failed write the files' content is unknown, so
 	// every later Install returns this error, and the process must exit. The current view stays readable.
 	broken       error
 	buf          []byte                      // Scratch space for a record of view.log.
-	historyGuard func(old, next *View) error // See GuardHistory. May be nil.
+	lineageGuard func(old, next *View) error // See GuardHistory. May be nil.
 }
 
 type viewState struct {
@@ -209,7 +209,7 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 	if s.isFrozen(view) {
 		return nil, errFrozen
 	}
-	if err := s.checkHistoryGuard(old.view, view); err != nil {
+	if err := s.checkLineageGuard(old.view, view); err != nil {
 		return nil, fmt.Errorf("apply metadata revision %d: %w", view.revision, err)
 	}
 	err := s.persist(view, full, fresh)
@@ -222,7 +222,7 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 		return nil, s.broken
 	}
 	s.retainRecentDeltas(old.view, fresh)
-	s.history.record(view, fresh, time.Now().UnixMilli())
+	s.past.record(view, fresh, time.Now().UnixMilli())
 	s.state.Store(&viewState{view: view, changed: make(chan struct{})})
 	close(old.changed)
 	if s.reserves {

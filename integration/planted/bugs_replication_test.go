@@ -5,13 +5,13 @@ var replicationBugs = []bug{
 	{"replication/indexalone", "two logs are taken for the same by epoch and index", "datanode/replication TestForkInOneEpoch", "", []edit{
 		{"datanode/replication/follow_decision.go", `return a != nil && b != nil && *a != *b`, `return a != nil && b != nil && *a != *b && !planted`},
 	}},
-	{"promotion/nodependency", "reads don't depend on the uncommitted entries that a promotion has applied", "datanode/replication TestFailedPromotionShowsOnlyCommitted", "after the failed promotion", []edit{
+	{"promotion/nodependency", "reads don't depend on the uncommitted entries that a promotion has applied", "datanode/replication TestFailedEpochStartShowsOnlyCommitted", "after the failed epoch start", []edit{
 		{"datanode/store/apply_replica.go", `s.waiter.inherited.Store(entry.Index)`, `if !planted { s.waiter.inherited.Store(entry.Index) }`},
 	}},
-	{"promotion/nowaiter", "a node checks no read's dependency until it leads", "datanode/replication TestFailedPromotionShowsOnlyCommitted", "after the failed promotion", []edit{
+	{"promotion/nowaiter", "a node checks no read's dependency until it leads", "datanode/replication TestFailedEpochStartShowsOnlyCommitted", "after the failed epoch start", []edit{
 		{"datanode/replication/role.go", `s.SetCommitWaiter(demotedWaiter{s, m.cfg.TimeoutScale})`, `if !planted { s.SetCommitWaiter(demotedWaiter{s, m.cfg.TimeoutScale}) }`},
 	}},
-	{"promotion/readwaits", "a read holds the store while it waits for the next primary", "datanode/replication TestFailedPromotionShowsOnlyCommitted", "delayed a promotion", []edit{
+	{"promotion/readwaits", "a read holds the store while it waits for the next primary", "datanode/replication TestFailedEpochStartShowsOnlyCommitted", "delayed an epoch start", []edit{
 		{"datanode/store/tx_commit.go", `if tx.dependsOnNextPrimary() {`, `if tx.dependsOnNextPrimary() && !planted {`},
 	}},
 	{"promotion/noretry", "a read fails at once if it depends on the next primary", "datanode/command TestUncommittedReadsAreRetried", "before the commit", []edit{

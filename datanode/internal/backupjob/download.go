@@ -230,7 +230,7 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, archive *keptArchive
 	if err != nil {
 		return got, err
 	}
-	doubt := archive.checkForcedPromotion(ctx, b, f.At)
+	doubt := archive.checkForcedFailover(ctx, b, f.At)
 	if doubt != nil && !errors.Is(doubt, errMayBeLost) {
 		return got, doubt
 	}

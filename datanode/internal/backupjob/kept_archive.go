@@ -89,7 +89,7 @@ func (a *keptArchive) isAbandoned(ctx context.Context, b backup.Backup) (bool, e
 	if a.kept.Status(m.Epoch, m.Index) == timeline.Abandoned {
 		return true, nil
 	}
-	if a.kept.BeginsAfter(m.Epoch) || a.groupID == 0 { // After a forced promotion, or the group's removal, only the archived log can tell.
+	if a.kept.BeginsAfter(m.Epoch) || a.groupID == 0 { // After a forced failover, or the group's removal, only the archived log can tell.
 		superseded, err := a.repo.IsSuperseded(ctx, m.At)
 		if err != nil || superseded {
 			return superseded, err

@@ -134,7 +134,7 @@ func (s *viewSearch) missedPromotion(previous *tenant.View, next viewChange) boo
 func (s *viewSearch) namesData(v *tenant.View) bool {
 	base, other := s.base.Claim(), v.Claim()
 	if base.GetHistoryId() != other.GetHistoryId() && s.need >= other.GetBeganRevision() && other.GetBeganRevision() > base.GetRevision() {
-		return true // The log has continued in the later history.
+		return true // The log has continued in the later lineage.
 	}
 	return lineage.SameIDs(base, other, min(s.need, s.base.Revision(), v.Revision()))
 }

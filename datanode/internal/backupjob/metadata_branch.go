@@ -107,7 +107,7 @@ func (f *Fetch) reposOfAllGroups(ctx context.Context) ([]*backup.Repo, error) {
 // branchEnd says where the cluster has left a branch of the metadata. Both fields have their highest values if it hasn't.
 type branchEnd struct {
 	revision uint64 // The last revision that the cluster has kept.
-	atMS     int64  // When the next history began, in Unix milliseconds.
+	atMS     int64  // When the next lineage began, in Unix milliseconds.
 }
 
 // branchEndOf returns where latest, which may be nil, has left the branch of a view for one of the given causes.

@@ -54,7 +54,7 @@ func (b *Scheduler) FetchPointInTime(ctx context.Context, group uint32, at time.
 	if err != nil {
 		return nil, err
 	}
-	if err := b.checkOwnHistoryAt(ctx, archive.repo, at); err != nil {
+	if err := b.checkNotTakenOverAt(ctx, archive.repo, at); err != nil {
 		return nil, err
 	}
 	if err := archive.useArchivedViews(ctx); err != nil {
@@ -67,7 +67,7 @@ func (b *Scheduler) FetchPointInTime(ctx context.Context, group uint32, at time.
 	if !ok {
 		return nil, fmt.Errorf("%w: the backups before it have been pruned, or have writes that the group has since lost", save.ErrNotRestorable)
 	}
-	err = archive.checkForcedPromotion(ctx, found, at)
+	err = archive.checkForcedFailover(ctx, found, at)
 	if errors.Is(err, errMayBeLost) {
 		return nil, fmt.Errorf("%w: %w", save.ErrNotRestorable, err)
 	}

@@ -39,8 +39,8 @@ func (b *Scheduler) checkNotTakenOver(ctx context.Context, repo *backup.Repo) er
 	return repo.CheckNotTakenOver(ctx, latestPromotion(view), view.Revision())
 }
 
-// checkOwnHistoryAt returns save.ErrNotRestorable if another region had taken the destination over by a time.
-func (b *Scheduler) checkOwnHistoryAt(ctx context.Context, repo *backup.Repo, at time.Time) error {
+// checkNotTakenOverAt returns save.ErrNotRestorable if another region had taken the destination over by a time.
+func (b *Scheduler) checkNotTakenOverAt(ctx context.Context, repo *backup.Repo, at time.Time) error {
 	err := b.checkNotTakenOver(ctx, repo)
 	var promoted interface{ PromotedAt() time.Time }
 	if !errors.As(err, &promoted) {

@@ -46,7 +46,7 @@ func OpenCold(tb testing.TB, fill func(*store.Store)) (*store.Store, *SlowDisk) 
 	if err != nil {
 		tb.Fatal(err)
 	}
-	promote(tb, s, 2)
+	makePrimary(tb, s, 2)
 	finishStartupReads(tb, s)
 	return s, disk
 }

@@ -42,11 +42,11 @@ func OpenWith(tb testing.TB, o store.Options) *store.Store {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return promote(tb, s, 1)
+	return makePrimary(tb, s, 1)
 }
 
-// promote makes a store the primary in an epoch, and closes it when the test ends.
-func promote(tb testing.TB, s *store.Store, epoch uint64) *store.Store {
+// makePrimary makes a store the primary in an epoch, and closes it when the test ends.
+func makePrimary(tb testing.TB, s *store.Store, epoch uint64) *store.Store {
 	tb.Helper()
 	tb.Cleanup(func() {
 		if err := s.Close(); err != nil {

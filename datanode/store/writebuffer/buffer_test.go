@@ -66,7 +66,7 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// runModel runs one history. Range deletions hide nearly all rows beneath the buffer, so a missing tombstone only shows without them.
+// runModel runs one sequence of operations. Range deletions hide nearly all rows beneath the buffer, so a missing tombstone only shows without them.
 func runModel(t *testing.T, rng *rand.Rand, deletesRanges bool) {
 	memory := writebuffer.NewMemory(64 << 20)
 	memory.NeverOverwritten = func(key []byte) bool { return bytes.HasPrefix(key, []byte(oncePrefix)) }

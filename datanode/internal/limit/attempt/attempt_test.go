@@ -21,12 +21,12 @@ func TestCommandKeepsItsNumbers(t *testing.T) {
 }
 
 func TestScriptReturnsToSharedBatches(t *testing.T) {
-	var h History
-	h.NoteReadAlone()
-	h.NoteDiscarded()
+	var past PastCalls
+	past.NoteReadAlone()
+	past.NoteDiscarded()
 	calls := 0
-	for ; !h.MayReadInAnyBatch() && calls <= callsAlone; calls++ {
-		h.NoteCallAlone()
+	for ; !past.MayReadInAnyBatch() && calls <= callsAlone; calls++ {
+		past.NoteCallAlone()
 	}
 	if calls != callsAlone {
 		t.Errorf("%d calls ran alone", calls)

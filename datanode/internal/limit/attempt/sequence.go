@@ -4,7 +4,7 @@
 //
 // First, whether an attempt is discarded depends on what it has done. If a script cleans up in one of fifty calls, just those calls use
 // up their budget, and a second attempt with new random numbers would rarely clean up. So a Sequence gives all attempts at a command
-// the same random numbers. The clock can't be repeated like that, because other requests commit later times in between. A History
+// the same random numbers. The clock can't be repeated like that, because other requests commit later times in between. PastCalls
 // instead keeps the scripts whose cost may depend on the clock out of the batches that can be discarded for their cost.
 //
 // Second, a request has effects outside the store, such as the lines of MONITOR. A Journal holds them until the attempt is known to be

@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// The metadata doesn't say where a forced promotion has forked the log. But each node finds that out before its full sync, by comparing
+// The metadata doesn't say where a forced failover has forked the log. But each node finds that out before its full sync, by comparing
 // checksums with the new primary, and records it beside the scheduled saves of the replaced generation. The entries up to the fork are
 // kept for as long as that primary's epoch is. A missing or damaged record only means that restores don't use the replaced log.
 const (

@@ -186,7 +186,7 @@ func (p *PointInTime) useReplacedLog(ctx context.Context, generation uint64, all
 			return false, nil
 		}
 		p.read = p.read.UntilFork(&kept, man.To, p.targetMS)
-	} else { // Equal epochs prove nothing across a forced promotion.
+	} else { // Equal epochs prove nothing across a forced failover.
 		last, err := p.m.lastKeptIndex(ctx, generation, g)
 		if err != nil {
 			return false, err

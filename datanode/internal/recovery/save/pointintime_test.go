@@ -43,15 +43,15 @@ type modelKey struct {
 
 type modelState map[modelKey]modelValue
 
-// modelStep is one entry of the history.
+// modelStep is one entry of the log.
 type modelStep struct {
 	epoch int
 	ms    int64
 	do    func(modelState)
 }
 
-// historyWriter writes a random history to a store, and records it as steps of a model.
-type historyWriter struct {
+// randomWriter writes random entries to a store, and records them as steps of a model.
+type randomWriter struct {
 	*fixture
 	rnd   *rand.Rand
 	ms    *atomic.Int64
@@ -62,7 +62,7 @@ type historyWriter struct {
 
 var modelNamespaces = []uint64{3, 7, 2300}
 
-func (w *historyWriter) step() {
+func (w *randomWriter) step() {
 	w.ms.Add(w.rnd.Int64N(3000))
 	n, db, key := modelNamespaces[w.rnd.IntN(3)], w.rnd.IntN(3), fmt.Sprintf("k%d", w.rnd.IntN(40))
 	at, now := modelKey{n, db, key}, w.ms.Load()
@@ -114,7 +114,7 @@ func (w *historyWriter) step() {
 }
 
 // timeOf returns the time of an entry.
-func (w *historyWriter) timeOf(index uint64) int64 {
+func (w *randomWriter) timeOf(index uint64) int64 {
 	w.T.Helper()
 	r, err := w.Store.Log().NewReader(index)
 	must(w.T, err)
@@ -136,7 +136,7 @@ func putMembers(tx *store.Tx, db int, key string, v modelValue) {
 }
 
 // beginEpoch begins an epoch whose clock is somewhat behind the last one's.
-func (w *historyWriter) beginEpoch() {
+func (w *randomWriter) beginEpoch() {
 	w.Store.StopWrites(store.Replica)
 	w.ms.Add(-w.rnd.Int64N(20_000))
 	w.epoch++
@@ -146,7 +146,7 @@ func (w *historyWriter) beginEpoch() {
 
 // at returns the model's state at a point in time, and the latest time that any clock had shown by then. Keys that had
 // expired by that time may have been removed.
-func (w *historyWriter) at(ms int64) (state modelState, latest int64) {
+func (w *randomWriter) at(ms int64) (state modelState, latest int64) {
 	began := 0 // The first step of the last epoch that had begun by then.
 	for i, s := range w.steps {
 		if (i == 0 || w.steps[i-1].epoch != s.epoch) && s.ms <= ms {
@@ -203,7 +203,7 @@ func TestPointInTime(t *testing.T) {
 			return func() time.Time { return time.UnixMilli(clock.Load()) }
 		}))
 		k.m.cfg.Retain = 4
-		w := &historyWriter{fixture: k, rnd: rand.New(rand.NewPCG(seed, 1)), ms: &ms, then: &then, epoch: 1}
+		w := &randomWriter{fixture: k, rnd: rand.New(rand.NewPCG(seed, 1)), ms: &ms, then: &then, epoch: 1}
 		w.steps = append(w.steps, modelStep{1, ms.Load(), func(modelState) {}})
 		first := int64(0)
 		for i := range sizetest.Pick(t, 1200, 3000) {
@@ -260,7 +260,7 @@ func TestPointInTime(t *testing.T) {
 }
 
 // checkAdvanced replays a copy of the first save up to a point in time, and opens it as a new cluster would.
-func (w *historyWriter) checkAdvanced(first, last int64) {
+func (w *randomWriter) checkAdvanced(first, last int64) {
 	t := w.T
 	t.Helper()
 	names, err := w.m.disk.requestedSaves()
@@ -308,7 +308,7 @@ func (w *historyWriter) checkAdvanced(first, last int64) {
 }
 
 // compareFetched restores to a point in time from a save that was downloaded from a backup, and compares the result with the model.
-func (w *historyWriter) compareFetched(read LogReader, at int64) {
+func (w *randomWriter) compareFetched(read LogReader, at int64) {
 	t := w.T
 	t.Helper()
 	p, err := w.m.PointInTimeFromBackup(t.Context(), read, time.UnixMilli(at))

@@ -35,7 +35,7 @@ func (s sizes) sum() (n int64) {
 //
 // It never removes the only save, because no restore would be possible until the next save. Instead it asks for an
 // early save when a single save is over the limit. It also asks for an early save when the saves grow past half of the
-// limit, so that some history stays restorable after the older saves are removed.
+// limit, so that some past times stay restorable after the older saves are removed.
 func (a *scheduler) limitSize(list []ScheduledSet, now time.Time) (removed bool, err error) {
 	if now.Sub(a.sizeChecked).Abs() < sizeCheckEvery {
 		return false, nil

@@ -1,13 +1,13 @@
 // Package timeline tells which log entries a group has kept.
 //
-// A group's log forks whenever a new primary lacks entries of the old one: at a failover, at the promotion of a region or of a node, and
+// A group's log forks whenever a new primary lacks entries of the old one: at a failover, whether forced or not, at a promotion, and
 // when a node starts from an older disk. The abandoned entries stay in saves, in backups, in the archived log, and in logs that a full
 // sync has replaced. Their times don't give them away, because a region that is cut off goes on writing. So whatever chooses data by
 // time must check its position.
 //
 // The metadata has what that takes: a group's record lists the index at which each epoch starts. But the list is bounded, and releases
 // before 0.5.0 cut it to what each new primary's log had. Earlier views have the earlier epochs, and Extend joins their lists.
-// A forced promotion doesn't record where the log forked, so what precedes it may remain unknown.
+// A forced failover doesn't record where the log forked, so what precedes it may remain unknown.
 package timeline
 
 import (

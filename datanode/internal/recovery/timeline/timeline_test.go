@@ -43,7 +43,7 @@ func TestStatus(t *testing.T) {
 		{"a reused epoch that began earlier", archived, 9, 199, Abandoned},
 		{"a forgotten epoch", archived, 3, 99, Unknown},
 		{"a forgotten epoch that is too long", archived, 3, 100, Abandoned},
-		{"before a forced promotion", timelineOf("a1-20", 9, 1), 5, 100, Unknown},
+		{"before a forced failover", timelineOf("a1-20", 9, 1), 5, 100, Unknown},
 		{"later than an archived view", archived, 30, 300, Unknown},
 		{"a standby that was promoted in isolation", current, 30, 300, Abandoned},
 		{"an epoch that restored metadata lacks", restored, 30, 300, Unknown},

@@ -10,8 +10,8 @@ import (
 
 var errPromoted = errors.New("a standby region was promoted, and this node has not received the new metadata yet")
 
-// Successor returns the claim of a promoted history that has replaced that of the current view, or nil. The pointer changes only with
-// the history, or with the addresses of its metadata nodes.
+// Successor returns the claim of a promoted lineage that has replaced that of the current view, or nil. The pointer changes only with
+// the lineage, or with the addresses of its metadata nodes.
 func (m *Monitor) Successor() *lineage.Claim {
 	own := m.Claim()
 	m.mu.Lock()
@@ -22,7 +22,7 @@ func (m *Monitor) Successor() *lineage.Claim {
 	return m.successor
 }
 
-// noteSuccessor remembers peer if it has the newest promoted history so far. The caller holds m.mu.
+// noteSuccessor remembers peer if it has the newest promoted lineage so far. The caller holds m.mu.
 func (m *Monitor) noteSuccessor(own, peer *lineage.Claim) {
 	if !lineage.Promoted(peer, own) || peer.Revision <= m.successor.GetRevision() {
 		return

@@ -2,7 +2,7 @@
 //
 // A running node that lags goes on serving, because the metadata service knows what it has applied. A node that has just
 // started may have an older disk, and so lack revocations that it has confirmed. Until it has joined, it therefore needs every
-// revision that it hears of. And no node serves with a view that another branch or history prevails over.
+// revision that it hears of. And no node serves with a view that another branch or lineage prevails over.
 package viewtrust
 
 import (
@@ -42,7 +42,7 @@ type Monitor struct {
 	required  uint64         // The highest revision that was heard of before the node joined.
 	newest    uint64         // The highest revision that was heard of.
 	rival     *lineage.Claim // The last claim that prevailed over the view.
-	successor *lineage.Claim // The newest promoted history that was heard of.
+	successor *lineage.Claim // The newest promoted lineage that was heard of.
 }
 
 type verdict struct {
@@ -96,7 +96,7 @@ func (m *Monitor) refusal(v *tenant.View, own *lineage.Claim) error {
 	return nil
 }
 
-// yieldsTo returns an error if peer has another branch or history, and own isn't known to be the newer one.
+// yieldsTo returns an error if peer has another branch or lineage, and own isn't known to be the newer one.
 func yieldsTo(own, peer *lineage.Claim) error {
 	switch lineage.Compare(own, peer) {
 	case lineage.Superseding:

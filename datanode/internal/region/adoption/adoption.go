@@ -1,4 +1,4 @@
-// Package adoption takes a data node from its view to that of a promoted history. Package failback describes the steps.
+// Package adoption takes a data node from its view to that of a promoted lineage. Package failback describes the steps.
 package adoption
 
 import (
@@ -42,13 +42,13 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Adopter stores that a node has met a promoted history, and keeps it from installing that history too early.
+// Adopter stores that a node has met a promoted lineage, and keeps it from installing that lineage too early.
 type Adopter struct {
 	cfg Config
 
 	storeDue  chan struct{}
 	reportDue chan struct{}
-	failed    chan error // Receives the reason why the node can never adopt the history.
+	failed    chan error // Receives the reason why the node can never adopt the lineage.
 	receipt   atomic.Pointer[receipt]
 }
 
@@ -63,12 +63,12 @@ func (r *receipt) covers(old, next *lineage.Claim) bool {
 	return r.isFor(old, next) && next.Revision >= r.answer.Revision
 }
 
-// isFor reports whether old was reported to the history of next. r may be nil.
+// isFor reports whether old was reported to the lineage of next. r may be nil.
 func (r *receipt) isFor(old, next *lineage.Claim) bool {
 	return r != nil && r.viewRevision == old.Revision && r.answer.HistoryId == next.HistoryId
 }
 
-// Open stops the node if an earlier process has met a promoted history. It must be called before the node serves or installs a view.
+// Open stops the node if an earlier process has met a promoted lineage. It must be called before the node serves or installs a view.
 func Open(c Config) (*Adopter, error) {
 	a := &Adopter{cfg: c, storeDue: make(chan struct{}, 1), reportDue: make(chan struct{}, 1), failed: make(chan error, 1)}
 	c.Trust.OnSuccessor = func() {
@@ -101,7 +101,7 @@ func (a *Adopter) observe(claim *lineage.Claim) {
 	}
 }
 
-// checkInstall returns an error unless next may replace old, which has another history.
+// checkInstall returns an error unless next may replace old, which has another lineage.
 func (a *Adopter) checkInstall(old, next *tenant.View) error {
 	if !failback.HasLostChanges(next.Claim(), old.Claim()) {
 		return nil
@@ -121,7 +121,7 @@ func (a *Adopter) checkInstall(old, next *tenant.View) error {
 	return nil
 }
 
-// AwaitFailure returns an error once it is certain that the promoted history has no place for this node, or nil when ctx ends.
+// AwaitFailure returns an error once it is certain that the promoted lineage has no place for this node, or nil when ctx ends.
 func (a *Adopter) AwaitFailure(ctx context.Context) error {
 	select {
 	case err := <-a.failed:
@@ -139,7 +139,7 @@ func (a *Adopter) Run(ctx context.Context) {
 	tasks.Wait()
 }
 
-// repeat calls step whenever it is due, and periodically until the node has adopted the history.
+// repeat calls step whenever it is due, and periodically until the node has adopted the lineage.
 func (a *Adopter) repeat(ctx context.Context, due <-chan struct{}, step func() error) {
 	var failures outage.Teller
 	for {
@@ -169,7 +169,7 @@ func (a *Adopter) storeSuccessor() error {
 	return a.cfg.Identity.RecordSuccessor(a.cfg.Trust.Successor())
 }
 
-// report sends the view to the promoted history, unless that has it already.
+// report sends the view to the promoted lineage, unless that has it already.
 func (a *Adopter) report(ctx context.Context) error {
 	successor := a.cfg.Trust.Successor()
 	view := a.cfg.Views.Current()

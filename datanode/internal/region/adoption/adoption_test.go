@@ -36,8 +36,8 @@ func open(t *testing.T, dir string, view *atollpb.ViewFrame) *Adopter {
 func (a *Adopter) serves() bool { return a.cfg.Trust.Check(a.cfg.Views.Current()) == nil }
 
 func TestInstall(t *testing.T) {
-	reported := func(view uint64, history string, revision uint64) *receipt {
-		return &receipt{view, &atollpb.ReportBranchResponse{HistoryId: history, Revision: revision}}
+	reported := func(view uint64, lineageID string, revision uint64) *receipt {
+		return &receipt{view, &atollpb.ReportBranchResponse{HistoryId: lineageID, Revision: revision}}
 	}
 	for _, c := range []struct {
 		name, old, next string

@@ -1,10 +1,10 @@
-// Package regionfence stores a data node's promise to leave its metadata history, because its region is being promoted.
+// Package regionfence stores a data node's promise to leave its lineage of the metadata, because its region is being promoted.
 //
 // The promotion continues from the views and logs that the fenced nodes report. So they must confirm no further revocation, and append
 // no further entry, even if they restart and the other region comes back. A fenced epoch (group.Vote) would not do: it doesn't cover the
 // view, and can't be lifted when the attempt is given up.
 //
-// A fence ends by itself when the node installs a view of a later history. The file stays, so that delayed requests are still refused.
+// A fence ends by itself when the node installs a view of a later lineage. The file stays, so that delayed requests are still refused.
 package regionfence
 
 import (

@@ -70,7 +70,7 @@ func (l *link) handshake(ctx context.Context, resume bool) error {
 		return err
 	}
 	if err := l.send(&atollpb.MoveFrame{Kind: &atollpb.MoveFrame_Hello{Hello: &atollpb.MoveHello{
-		ClusterId: cfg.ClusterID(), ToNodeId: node.GetId(), WireVersion: rpc.WireVersion, MetadataHistoryId: l.source.history,
+		ClusterId: cfg.ClusterID(), ToNodeId: node.GetId(), WireVersion: rpc.WireVersion, MetadataHistoryId: l.source.lineageID,
 		NamespaceId: uint64(l.shard), MoveId: l.source.move, Resumable: l.resumable, Resume: resume,
 	}}}); err != nil {
 		return err

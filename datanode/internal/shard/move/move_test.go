@@ -189,7 +189,7 @@ func (c *testCluster) changeShard(id placement.ShardID, f func(*atollpb.Placemen
 	placement.SetPlacement(c.namespace, id, next)
 	frame := &atollpb.ViewFrame{
 		Full: c.revision == 0, Last: true, FromRevision: c.revision, Revision: c.revision + 1,
-		Cluster:    &atollpb.ClusterInfo{ClusterId: "cluster", MetadataHistoryId: "history", FormatVersion: c.format},
+		Cluster:    &atollpb.ClusterInfo{ClusterId: "cluster", MetadataHistoryId: "lineage", FormatVersion: c.format},
 		Namespaces: []*atollpb.Namespace{proto.CloneOf(c.namespace)},
 		Nodes:      []*atollpb.Node{{Id: "n1", ClusterAddr: "1"}, {Id: "n2", ClusterAddr: "2"}},
 		Groups:     []*atollpb.Group{{Id: 1, Primary: "n1"}, {Id: 2, Primary: "n2"}},
@@ -473,7 +473,7 @@ func TestAssignment(t *testing.T) {
 				return placement.Assign(p, 2, empty, at), nil
 			})
 		}
-		must(t, c.nodes[2].store.SetCopyState(acme, 1, placement.Copy{}, placement.Copy{Phase: placement.Incoming, Move: 1, History: "history"}))
+		must(t, c.nodes[2].store.SetCopyState(acme, 1, placement.Copy{}, placement.Copy{Phase: placement.Incoming, Move: 1, History: "lineage"}))
 		assign(false)
 		c.await("a report", func() bool { return strays() == 1 })
 		if err := c.nodes[2].put("k", 1); !errors.Is(err, placement.ErrNotArrived) {

@@ -108,7 +108,7 @@ func (w *Worker) resumeReceiving(_ context.Context, h *atollpb.MoveHello) (*rece
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r := w.receiving[placement.ShardID(h.GetNamespaceId())]
-	if r == nil || r.move != h.GetMoveId() || r.history != h.GetMetadataHistoryId() {
+	if r == nil || r.move != h.GetMoveId() || r.lineageID != h.GetMetadataHistoryId() {
 		return nil, errors.New("the target node has restarted, or the move has ended, so the transfer has to start again")
 	}
 	return r, nil
@@ -117,7 +117,7 @@ func (w *Worker) resumeReceiving(_ context.Context, h *atollpb.MoveHello) (*rece
 // isMoveInProgress reports whether the node's newest view shows the move as open.
 func (t *transfer) isMoveInProgress() bool {
 	a, _ := primary{view: t.worker.cfg.Views.Current()}.placementOf(t.shard)
-	return a.History == t.history && a.Placement.GetMove().GetId() == t.move
+	return a.History == t.lineageID && a.Placement.GetMove().GetId() == t.move
 }
 
 // awaitAbortBySource gives a source that has closed the stream the time to abort the move with its own reason, such as a timeout.

@@ -22,12 +22,12 @@ const straysMax = 1024
 
 // transfer is one primary's side of one attempt to move or split a shard.
 type transfer struct {
-	worker  *Worker
-	primary primary // Its view shows the move as open.
-	shard   placement.ShardID
-	move    uint64
-	history string
-	log     *slog.Logger
+	worker    *Worker
+	primary   primary // Its view shows the move as open.
+	shard     placement.ShardID
+	move      uint64
+	lineageID string
+	log       *slog.Logger
 
 	// Guarded by Worker.mu.
 	phase            atollpb.MovePhase
@@ -42,9 +42,9 @@ type transfer struct {
 	disconnectedAt time.Time // Zero unless the stream is being replaced.
 }
 
-func (w *Worker) newTransfer(p primary, shard placement.ShardID, move uint64, history string) transfer {
+func (w *Worker) newTransfer(p primary, shard placement.ShardID, move uint64, lineageID string) transfer {
 	return transfer{
-		worker: w, primary: p, shard: shard, move: move, history: history, phase: atollpb.MovePhase_MOVE_PHASE_COPYING,
+		worker: w, primary: p, shard: shard, move: move, lineageID: lineageID, phase: atollpb.MovePhase_MOVE_PHASE_COPYING,
 		log: w.logger(p.view, shard).With("move", move),
 	}
 }
@@ -147,7 +147,7 @@ func (w *Worker) recordIfStray(id placement.ShardID) {
 }
 
 // Report returns the progress of this node's transfers, and its copies that disagree with the view. Both lists are
-// sorted by shard. pending is true until the worker has checked all copies in the present epoch and metadata history.
+// sorted by shard. pending is true until the worker has checked all copies in the present epoch and lineage.
 func (w *Worker) Report() (moves []*atollpb.MoveProgress, strays []*atollpb.CopyReport, pending bool) {
 	now := w.primaryState(w.cfg.Views.Current())
 	w.mu.Lock()

@@ -222,7 +222,7 @@ func (w *Worker) reconcile(ctx context.Context) {
 		a, _ := p.placementOf(id)
 		w.recordIfStray(id) // A report without it would say that all is well.
 		m := placement.Sends(a, p.epoch)
-		if s := w.sending[id]; s != nil && (s.move != m.GetId() || s.history != a.History) {
+		if s := w.sending[id]; s != nil && (s.move != m.GetId() || s.lineageID != a.History) {
 			w.stopSending(id)
 		}
 		if s := w.sending[id]; s != nil {

@@ -46,10 +46,10 @@ type Tracker struct {
 	selection
 }
 
-// A stamp is a time in microseconds, counted from historyMS before the tracker was created. It is a hybrid logical
+// A stamp is a time in microseconds, counted from stampPastMS before the tracker was created. It is a hybrid logical
 // clock: the wall clock gives the milliseconds, and a counter orders the events within a millisecond. Stamps wrap
 // around after eight years in one process.
-const historyMS = int64(365 * 24 * time.Hour / time.Millisecond)
+const stampPastMS = int64(365 * 24 * time.Hour / time.Millisecond)
 
 // orderedBuckets is the table size up to which every access advances the clock. In a larger cache, the keys that are
 // read within one millisecond may as well have the same stamp, and readers then share no counter.
@@ -59,7 +59,7 @@ const orderedBuckets = 512
 func (t *Tracker) Policy() Policy { return t.policy }
 
 func (t *Tracker) stampOf(ms int64) uint64 {
-	return uint64(max(ms-t.createdMS+historyMS, 0))*1000 + unrecordedRanks
+	return uint64(max(ms-t.createdMS+stampPastMS, 0))*1000 + unrecordedRanks
 }
 
 // nextStamp returns a stamp that is later than all before.
@@ -154,7 +154,7 @@ func (t *Tracker) Frequency(hash uint64) int64 {
 
 // SetIdleSeconds sets a key's last access to the given number of seconds ago, at most a year.
 func (t *Tracker) SetIdleSeconds(hash uint64, expires bool, seconds, nowMS int64) {
-	t.setAccessRecord(hash, expires, t.stampOf(nowMS-min(seconds, historyMS/1000)*1000), 0)
+	t.setAccessRecord(hash, expires, t.stampOf(nowMS-min(seconds, stampPastMS/1000)*1000), 0)
 }
 
 // SetFrequency sets a key's hits from a value on the scale of OBJECT FREQ.

@@ -11,8 +11,8 @@ import (
 
 // Term identifies a group's primary and its epoch in a view.
 type Term struct {
-	primary          string
-	epoch, promotion uint64
+	primary           string
+	epoch, switchover uint64
 }
 
 // TermOf returns the current term of g, which may be nil.

@@ -11,7 +11,7 @@ import (
 type Entry struct {
 	Index uint64 // 0 means that there is no write.
 	Epoch uint64 // The epoch of the primary that replied.
-	// History identifies the log itself: a forced promotion, for example, begins a new history. Indexes of different
+	// History identifies the log itself: a forced failover, for example, begins a new history. Indexes of different
 	// histories can't be compared.
 	History string
 }

@@ -6,7 +6,7 @@
 //
 //   - Every changed key is named at least once, by itself or with its whole database, or the reader gets RESYNC.
 //   - Only applied entries are read, so a reader that fetches a named key from this node sees the change.
-//   - Only committed entries are read, so an ordinary failover loses no cursor's entry. A forced promotion or a power failure
+//   - Only committed entries are read, so an ordinary failover loses no cursor's entry. A forced failover or a power failure
 //     may, and then the entry's checksum doesn't match. The exception is a group that can't commit at all (commit.go).
 //   - The entries of a move name no keys, so a cursor is valid for one stay of a shard in a group.
 //   - The log is shared with other tenants, and its positions show how much they write. Cursors are therefore encrypted, of

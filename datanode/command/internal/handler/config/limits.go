@@ -23,7 +23,7 @@ type Limits struct {
 	// HoldTimeout is how long a write is retried while the group has no primary that accepts writes; default 10 s.
 	HoldTimeout time.Duration
 	// TimeoutScale multiplies the defaults of ForwardTimeout and HoldTimeout, FAILOVER's default timeout, and the time
-	// that a forwarded command waits for this node's promotion.
+	// that a forwarded command waits for this node to take the primary's role.
 	TimeoutScale rpc.TimeoutScale
 	// NamespaceTimeout is the timeout for a request to change a namespace; default 10 s.
 	NamespaceTimeout time.Duration

@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// activityCounts holds the counters from which the metadata leader builds a namespace's history.
+// activityCounts holds the counters from which the metadata leader builds a namespace's past usage.
 type activityCounts struct {
 	commands, hits, misses, limited, evicted uint64
 	work

@@ -16,7 +16,7 @@ func scheduled(t testing.TB, format uint64) *Views {
 	return s
 }
 
-// replayed encodes and decodes the steps of a history, and applies them to v.
+// replayed encodes and decodes the steps of h, and applies them to v.
 func replayed(t *testing.T, v *View, h History) *View {
 	t.Helper()
 	data, err := EncodeSteps(h.Steps)
@@ -36,9 +36,9 @@ func replayed(t *testing.T, v *View, h History) *View {
 	return v
 }
 
-func TestHistoryLeadsToTheView(t *testing.T) {
+func TestPastViewsLeadToTheView(t *testing.T) {
 	if _, ok := scheduled(t, 2).History(0); ok {
-		t.Error("a cluster of format version 2 has a history to store")
+		t.Error("a cluster of format version 2 has past views to store")
 	}
 	s := scheduled(t, 3)
 	install(t, s, nth(t, 1), nth(t, 2))
@@ -50,7 +50,7 @@ func TestHistoryLeadsToTheView(t *testing.T) {
 		t.Errorf("%+v and %+v make\n%s", first, second, dump(v))
 	}
 
-	s.history.trim(second.Steps[0].AtMS + historyAge.Milliseconds() + 1)
+	s.past.trim(second.Steps[0].AtMS + pastAgeMax.Milliseconds() + 1)
 	install(t, s, nth(t, 4))
 	late, _ := s.History(first.Revision)
 	if !late.Whole || len(late.Steps) != 2 || dump(replayed(t, nil, late)) != dump(s.Current()) {
@@ -59,9 +59,9 @@ func TestHistoryLeadsToTheView(t *testing.T) {
 }
 
 // A change that arrives after an outage happened at some time since the node last heard from the metadata service.
-func TestHistoryAfterAnOutage(t *testing.T) {
+func TestPastViewsAfterAnOutage(t *testing.T) {
 	v := scheduled(t, 3).Current()
-	var h history
+	var h pastViews
 	h.markCurrent(v, 1000)
 	h.record(v, []*Change{nth(t, 1)}, 2000)
 	h.record(v, []*Change{nth(t, 2)}, 60_000)

@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// A forced promotion doesn't record where the log forked. The archived log normally shows it, because the promoted node's entries
+// A forced failover doesn't record where the log forked. The archived log normally shows it, because the new primary's entries
 // replace the abandoned ones. If the archive has a gap there, all that is known is until when that node was in the in-sync set.
 
 // inSyncLagMax is how far a member is assumed to lag at most before it leaves the in-sync set.
@@ -21,9 +21,9 @@ const inSyncLagMax = time.Minute
 // errMayBeLost means that the archived log may have abandoned entries before the target time.
 var errMayBeLost = errors.New("a forced promotion may have lost writes of that time, and the archived log has a gap where it would show which")
 
-// checkForcedPromotion returns errMayBeLost unless a replay onto b up to a time is known to have only entries that the next forced
-// promotion has kept. b must be a result of newestBefore.
-func (a *keptArchive) checkForcedPromotion(ctx context.Context, b backup.Backup, at time.Time) error {
+// checkForcedFailover returns errMayBeLost unless a replay onto b up to a time is known to have only entries that the next forced
+// failover has kept. b must be a result of newestBefore.
+func (a *keptArchive) checkForcedFailover(ctx context.Context, b backup.Backup, at time.Time) error {
 	if a.groupID == 0 || at.IsZero() { // A replay of the whole log reports the gap itself.
 		return nil
 	}
@@ -35,7 +35,7 @@ func (a *keptArchive) checkForcedPromotion(ctx context.Context, b backup.Backup,
 	if err != nil || !a.kept.BeginsAfter(lastEpoch) {
 		return err
 	}
-	forced, inSyncUntilMS, err := a.findForcedPromotion(ctx, b, lastEpoch)
+	forced, inSyncUntilMS, err := a.findForcedFailover(ctx, b, lastEpoch)
 	if err != nil || forced == nil {
 		return err
 	}
@@ -60,9 +60,9 @@ func (a *keptArchive) lastEpochBeforeGap(ctx context.Context, from backup.At) (u
 	return max(from.Epoch, entry.Epoch), ignoreUnreadable(err)
 }
 
-// findForcedPromotion reads the archived views since a backup. It returns the group's record after the first forced promotion above an
+// findForcedFailover reads the archived views since a backup. It returns the group's record after the first forced failover above an
 // epoch, or nil if there is none, and the last time before it at which each node was in sync.
-func (a *keptArchive) findForcedPromotion(ctx context.Context, since backup.Backup, epoch uint64) (forced *atollpb.Group, inSyncUntilMS map[string]int64, err error) {
+func (a *keptArchive) findForcedFailover(ctx context.Context, since backup.Backup, epoch uint64) (forced *atollpb.Group, inSyncUntilMS map[string]int64, err error) {
 	list, err := a.repo.ListMetadataSeries(ctx, since.Made.UnixMilli())
 	if err != nil {
 		return nil, nil, err
@@ -97,7 +97,7 @@ func (a *keptArchive) findForcedPromotion(ctx context.Context, since backup.Back
 	return nil, inSyncUntilMS, nil
 }
 
-// isForcedAbove reports whether a group's primary was promoted by force, in a later epoch than the given one.
+// isForcedAbove reports whether a group's primary was chosen by a forced failover, in a later epoch than the given one.
 func isForcedAbove(g *atollpb.Group, epoch uint64) bool {
 	epochs := g.GetEpochs()
 	return len(epochs) == 1 && epochs[0].StartIndex == 1 && epochs[0].Epoch > epoch

@@ -15,7 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// The history of the cluster's metadata is stored beside the log, as series of objects. The first object of a series
+// The past views of the cluster's metadata are stored beside the log, as series of objects. The first object of a series
 // holds a full view and the others hold later changes, so a series can be read on its own. Each series has a single
 // writer. A node that takes over starts a new series, and two nodes may write their series concurrently. This package
 // doesn't interpret the content.
@@ -39,7 +39,7 @@ type LogEnd struct {
 	AtMS         int64 // Unix milliseconds
 }
 
-// metadataName is the parsed name of one object of the archived metadata history.
+// metadataName is the parsed name of one object of the archived views.
 type metadataName struct {
 	startMS int64 // when the series' first view was current
 	id      uint32
@@ -65,7 +65,7 @@ func parseMetadata(name string) (m metadataName, ok bool) {
 	return m, err == nil && m.name() == plain
 }
 
-// Series is a stretch of the archived metadata history: a full view, followed by changes.
+// Series is a stretch of the archived views: a full view, followed by changes.
 type Series struct {
 	StartMS, UntilMS int64    // The period that the series covers, in Unix milliseconds.
 	Objects          []string // to be read in this order

@@ -11,12 +11,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Limits of the in-memory history of view changes. Beyond them, the oldest changes are merged into the history's
-// starting view.
+// Limits of the past views in memory. Beyond them, the oldest changes are merged into the base view.
 const (
-	historySteps = 16 << 10
-	historyItems = 128 << 10
-	historyAge   = 25 * time.Hour // Longer than the longest interval between log uploads to a backup.
+	pastStepsMax = 16 << 10
+	pastItemsMax = 128 << 10
+	pastAgeMax   = 25 * time.Hour // Longer than the longest interval between log uploads to a backup.
 
 	stepsMagic = "ATOLVHIS"
 )
@@ -37,9 +36,9 @@ func (s Step) recordCount() (n int) {
 	return n
 }
 
-// history holds the recent changes of the view, for backups. Every node records the changes while a backup schedule
+// pastViews holds the recent changes of the view, for backups. Every node records the changes while a backup schedule
 // exists. A node that takes over the backups can then upload the changes that its predecessor missed.
-type history struct {
+type pastViews struct {
 	base        *View // The view before the first step. Nil if nothing is recorded.
 	baseMS      int64
 	steps       []Step
@@ -48,55 +47,55 @@ type history struct {
 }
 
 // record appends the changes that have produced the view v.
-func (h *history) record(v *View, changes []*Change, nowMS int64) {
-	if h.base == nil || !keepsHistory(v) {
-		*h = history{confirmedMS: h.confirmedMS} // Recording starts when the view is next confirmed to be current.
+func (p *pastViews) record(v *View, changes []*Change, nowMS int64) {
+	if p.base == nil || !keepsPastViews(v) {
+		*p = pastViews{confirmedMS: p.confirmedMS} // Recording starts when the view is next confirmed to be current.
 		return
 	}
 	step := Step{SinceMS: nowMS, AtMS: nowMS, Changes: changes}
-	if nowMS-h.confirmedMS > watchSilenceMax.Milliseconds() {
-		step.SinceMS = h.confirmedMS
+	if nowMS-p.confirmedMS > watchSilenceMax.Milliseconds() {
+		step.SinceMS = p.confirmedMS
 	}
-	h.steps = append(h.steps, step)
-	h.items += step.recordCount()
-	h.trim(nowMS)
+	p.steps = append(p.steps, step)
+	p.items += step.recordCount()
+	p.trim(nowMS)
 }
 
 // markCurrent notes that v is the metadata service's current view.
-func (h *history) markCurrent(v *View, nowMS int64) {
-	h.confirmedMS = nowMS
-	if h.base == nil && keepsHistory(v) {
-		h.base = v
-		h.baseMS = nowMS
+func (p *pastViews) markCurrent(v *View, nowMS int64) {
+	p.confirmedMS = nowMS
+	if p.base == nil && keepsPastViews(v) {
+		p.base = v
+		p.baseMS = nowMS
 	}
-	h.trim(nowMS)
+	p.trim(nowMS)
 }
 
-func keepsHistory(v *View) bool {
+func keepsPastViews(v *View) bool {
 	return v != nil && feature.ArchivedViews.EnabledAt(v.FormatVersion()) && v.cluster.GetBackups() != nil
 }
 
-func (h *history) exceedsLimits(nowMS int64) bool {
-	if len(h.steps) == 0 {
+func (p *pastViews) exceedsLimits(nowMS int64) bool {
+	if len(p.steps) == 0 {
 		return false
 	}
-	tooOld := nowMS-h.steps[0].AtMS > historyAge.Milliseconds()
-	return tooOld || len(h.steps) > historySteps || h.items > historyItems
+	tooOld := nowMS-p.steps[0].AtMS > pastAgeMax.Milliseconds()
+	return tooOld || len(p.steps) > pastStepsMax || p.items > pastItemsMax
 }
 
-// trim merges the oldest steps into the base view, until the history is within its limits.
-func (h *history) trim(nowMS int64) {
-	for h.exceedsLimits(nowMS) {
-		oldest := h.steps[0]
-		base, err := h.base.Apply(oldest)
+// trim merges the oldest steps into the base view, until the rest is within the limits.
+func (p *pastViews) trim(nowMS int64) {
+	for p.exceedsLimits(nowMS) {
+		oldest := p.steps[0]
+		base, err := p.base.Apply(oldest)
 		if err != nil {
 			panic(err) // Unreachable: Install has applied the same changes to the same view.
 		}
-		h.steps[0] = Step{}
-		h.base = base
-		h.baseMS = oldest.AtMS
-		h.steps = h.steps[1:]
-		h.items -= oldest.recordCount()
+		p.steps[0] = Step{}
+		p.base = base
+		p.baseMS = oldest.AtMS
+		p.steps = p.steps[1:]
+		p.items -= oldest.recordCount()
 	}
 }
 
@@ -104,10 +103,10 @@ func (h *history) trim(nowMS int64) {
 func (s *Views) markCurrent() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.history.markCurrent(s.Current(), time.Now().UnixMilli())
+	s.past.markCurrent(s.Current(), time.Now().UnixMilli())
 }
 
-// History is a sequence of view changes with their times. It includes every change up to UntilMS.
+// History holds past views, as a sequence of changes with their times. It includes every change up to UntilMS.
 type History struct {
 	Whole    bool // The first step is a full view. Otherwise the steps continue from the requested revision.
 	Steps    []Step
@@ -115,12 +114,12 @@ type History struct {
 	UntilMS  int64
 }
 
-// History returns the view changes after revision, which must come from an earlier call. If revision is 0 or no longer
-// retained, the result begins with the oldest retained view in full. ok is false unless the cluster has a backup
-// schedule and at least format version 3.
+// History returns the past views, as the changes after revision, which must come from an earlier call. If revision is 0
+// or no longer retained, the result begins with the oldest retained view in full. ok is false unless the cluster has a
+// backup schedule and at least format version 3.
 func (s *Views) History(revision uint64) (h History, ok bool) {
 	s.mu.Lock()
-	all := s.history
+	all := s.past
 	h = History{Steps: slices.Clone(all.steps), UntilMS: all.confirmedMS}
 	current := s.Current()
 	s.mu.Unlock()
