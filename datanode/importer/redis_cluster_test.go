@@ -1,9 +1,14 @@
 package importer
 
 import (
+	"bytes"
+	"context"
+	"net"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
 
@@ -85,6 +90,60 @@ func TestClusterOpenSlot(t *testing.T) {
 	low, high := startCluster(t)
 	high.do("CLUSTER SETSLOT " + slotOfA + " MIGRATING " + low.do("CLUSTER MYID"))
 	newMove(t, low.addr).stops("slots are migrating")
+}
+
+// Verify lists the keys that only the namespace has, even if both sides have the same number of keys.
+func TestVerifyCluster(t *testing.T) {
+	t.Parallel()
+	low, high := startCluster(t)
+	if _, err := high.conn.Do(t.Context(), "FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() return 1 end)"); err != nil {
+		t.Fatal(err)
+	}
+	m := newMove(t, low.addr)
+	m.finishes(2)
+	m.ask("SET " + ExportKey + " v")
+	if lines := m.differences(); len(lines) > 0 {
+		t.Errorf("with an export's key: %q", lines)
+	}
+	low.do("SET {b}missing 1", "SET {b}missing2 1", "SET {b}missing3 1")
+	m.ask("DEL "+ExportKey, "FUNCTION DELETE lib", "SET {a}extra 1", "SET {b}extra 1", "SELECT 3", "SET a 1")
+	const missing, extra = ": it is missing or different in ns", ": ns has it, and the source doesn't"
+	want := []string{
+		"0 lib" + missing, "0 {a}extra" + extra, "0 {b}extra" + extra,
+		"0 {b}missing" + missing, "0 {b}missing2" + missing, "0 {b}missing3" + missing, "3 a" + extra,
+	}
+	if lines := m.differences(); !slices.Equal(lines, want) {
+		t.Errorf("found %q, want %q", lines, want)
+	}
+}
+
+// repeatingHost dials real servers. On its connections, a page of SCAN with only the key b has that key twice.
+type repeatingHost struct{ machine.Host }
+
+func (repeatingHost) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	c, err := new(net.Dialer).DialContext(ctx, network, address)
+	return repeatingConn{c}, err
+}
+
+type repeatingConn struct{ net.Conn }
+
+func (c repeatingConn) Read(p []byte) (int, error) {
+	const key = "$1\r\nb\r\n"
+	n, err := c.Conn.Read(p)
+	return copy(p, bytes.Replace(p[:n], []byte("*1\r\n"+key), []byte("*2\r\n"+key+key), 1)), err
+}
+
+// A key that SCAN returns twice must not hide a key that only the namespace has.
+func TestVerifyClusterWithRepeatedKey(t *testing.T) {
+	t.Parallel()
+	low, _ := startCluster(t)
+	m := newMove(t, low.addr)
+	m.finishes(2)
+	m.ask("SET extra 1")
+	m.from.Machine = machine.Simulated(repeatingHost{})
+	if lines := m.differences(); !slices.Equal(lines, []string{"0 extra: ns has it, and the source doesn't"}) {
+		t.Errorf("found %q", lines)
+	}
 }
 
 // A failed primary counts as a shard until another node owns its slots. CLUSTER NODES prints IPv6 addresses without brackets.

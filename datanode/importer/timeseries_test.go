@@ -32,8 +32,9 @@ func differences(t *testing.T, source, m *move, keys ...string) map[string]strin
 	t.Helper()
 	c := comparison{ctx: t.Context(), seed: maphash.MakeSeed()}
 	defer c.close()
-	var err error
-	if c.source, err = c.connect(source.node.dial, "the source"); err == nil {
+	in, err := c.connect(source.node.dial, "the source")
+	if err == nil {
+		c.sources = []sourceInspector{{inspector: in}}
 		err = c.connectShards(m.node.target("s"))
 	}
 	if err != nil {

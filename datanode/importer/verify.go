@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/internal/verify"
+	"github.com/atolldb/atoll/internal/redis/hashslot"
 )
 
 // Difference is a key or a function library that isn't the same at the source and in a namespace.
@@ -37,23 +38,9 @@ func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, err
 	defer c.close()
 	l.progress.comparing.Store(true)
 	defer l.progress.comparing.Store(false)
-	var err error
-	if c.source, err = c.connect(l.Source.Dial, "the source"); err != nil {
-		return c.sum, fmt.Errorf("the source: %w", err)
-	}
-	info, err := infoOf(ctx, c.source.conn)
-	if err != nil {
-		return c.sum, fmt.Errorf("the source: %w", err)
-	}
-	l.recordSourceKeyCount(info)
-	c.clustered, err = InCluster(ctx, c.source.conn, info)
+	atSource, err := c.connectSource()
 	if err != nil {
 		return c.sum, err
-	}
-	if info["atoll_version"] != "" {
-		if err := c.source.conn.StopTouching(ctx); err != nil {
-			return c.sum, fmt.Errorf("the source: %w", err)
-		}
 	}
 	for i, t := range l.Routes.Targets {
 		if err := c.connectShards(t); err != nil {
@@ -63,11 +50,7 @@ func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, err
 		if err := c.compareLibraries(); err != nil {
 			return c.sum, err
 		}
-		if c.clustered {
-			err = c.compareSourceShards()
-			return c.sum, err
-		}
-		if err := c.compareDatabases(keyspace(info)); err != nil {
+		if err := c.compareDatabases(atSource); err != nil {
 			return c.sum, err
 		}
 	}
@@ -80,13 +63,82 @@ type comparison struct {
 	ctx     context.Context
 	seed    maphash.Seed
 	conns   []*Conn
-	source  *inspector
+	sources []sourceInspector // The server, or the primaries of a Redis Cluster in the order of their slots.
 	targets []shardInspector
 	at      Difference // The database and namespace that are being compared.
 	tell    func(Difference)
 	sum     Verified
-	// clustered means that source is one shard of a Redis Cluster.
+	// clustered means that the source is a Redis Cluster.
 	clustered bool
+	sourceDB  int // The database that the connections to the source have selected.
+}
+
+// sourceInspector reads one server of the source.
+type sourceInspector struct {
+	slots []hashslot.Range // Nil unless the source is a cluster.
+	*inspector
+}
+
+// connectSource returns the number of keys in each database of the source.
+func (c *comparison) connectSource() (keys map[int]int64, err error) {
+	given, err := c.connect(c.Source.Dial, "the source")
+	if err != nil {
+		return nil, fmt.Errorf("the source: %w", err)
+	}
+	info, err := infoOf(c.ctx, given.conn)
+	if err != nil {
+		return nil, fmt.Errorf("the source: %w", err)
+	}
+	c.recordSourceKeyCount(info)
+	c.clustered, err = InCluster(c.ctx, given.conn, info)
+	if err != nil {
+		return nil, err
+	}
+	if info["atoll_version"] != "" {
+		if err := given.conn.StopTouching(c.ctx); err != nil {
+			return nil, fmt.Errorf("the source: %w", err)
+		}
+	}
+	if c.clustered {
+		return c.connectPrimaries()
+	}
+	c.sources = []sourceInspector{{inspector: given}}
+	return keyspace(info), nil
+}
+
+func (c *comparison) connectPrimaries() (keys map[int]int64, err error) {
+	primaries, err := sourceShardsOf(c.ctx, &c.Source)
+	if err != nil {
+		return nil, err
+	}
+	c.progress.keys.Store(0) // The recorded total covered only one shard.
+	keys = make(map[int]int64)
+	for _, primary := range primaries {
+		address := primary.address(c.Source)
+		in, err := c.connect(address.Dial, "the source")
+		if err != nil {
+			return nil, err
+		}
+		c.sources = append(c.sources, sourceInspector{primary.ranges, in})
+		if err := in.addKeyCounts(c.ctx, keys); err != nil {
+			return nil, fmt.Errorf("the source: %w", err)
+		}
+	}
+	return keys, nil
+}
+
+// keysBySource returns, for each of c.sources, the keys that it serves. The first also gets those of unassigned slots, and refuses them.
+func (c *comparison) keysBySource(keys []string) [][]string {
+	own := make([][]string, len(c.sources))
+	for _, key := range keys {
+		slot := hashslot.Of([]byte(key))
+		serves := func(s sourceInspector) bool {
+			return slices.ContainsFunc(s.slots, func(r hashslot.Range) bool { return r.Contains(slot) })
+		}
+		i := max(slices.IndexFunc(c.sources, serves), 0)
+		own[i] = append(own[i], key)
+	}
+	return own
 }
 
 // shardInspector reads one shard of the namespace.
@@ -109,15 +161,20 @@ func (c *comparison) connectShards(t *Target) error {
 func (c *comparison) countTargetKeys() (map[int]int64, error) {
 	sum := make(map[int]int64)
 	for _, target := range c.targets {
-		info, err := infoOf(c.ctx, target.conn)
-		if err != nil {
+		if err := target.addKeyCounts(c.ctx, sum); err != nil {
 			return nil, err
-		}
-		for db, keys := range keyspace(info) {
-			sum[db] += keys
 		}
 	}
 	return sum, nil
+}
+
+// addKeyCounts adds the number of keys in each of the server's databases to sum.
+func (in *inspector) addKeyCounts(ctx context.Context, sum map[int]int64) error {
+	info, err := infoOf(ctx, in.conn)
+	for db, keys := range keyspace(info) {
+		sum[db] += keys
+	}
+	return err
 }
 
 func (c *comparison) connect(dial func(context.Context) (*Conn, error), name string) (*inspector, error) {
@@ -147,7 +204,7 @@ const (
 	differsOptions = "%s has different options, labels or compaction rules"
 )
 
-// describe returns Difference.What for a key.
+// describe returns Difference.What for a key or a library.
 func describe(d verify.Difference) string {
 	switch d.Kind {
 	case verify.KeyExtra:
@@ -164,40 +221,42 @@ func describe(d verify.Difference) string {
 	return differsValue
 }
 
+// compareLibraries expects the libraries of all primaries. Of several with one name, it expects the first.
 func (c *comparison) compareLibraries() error {
-	want, err := ListLibraries(c.ctx, c.source.conn)
-	if errors.Is(err, ErrUnknown) {
-		c.sum.LibrariesSkipped = true
-		return nil
+	want := make(map[string]string)
+	for _, source := range slices.Backward(c.sources) {
+		libraries, err := ListLibraries(c.ctx, source.conn)
+		if errors.Is(err, ErrUnknown) {
+			c.sum.LibrariesSkipped = true
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("read the source's functions: %w", err)
+		}
+		maps.Copy(want, libraries)
 	}
-	if err != nil {
-		return fmt.Errorf("read the source's functions: %w", err)
-	}
-	got := want // Becomes the libraries of the first shard that differs.
-	for i := 0; i < len(c.targets) && maps.Equal(got, want); i++ {
-		if got, err = ListLibraries(c.ctx, c.targets[i].conn); err != nil {
+	var got []map[string]string
+	for _, target := range c.targets {
+		libraries, err := ListLibraries(c.ctx, target.conn)
+		if err != nil {
 			return fmt.Errorf("read the namespace's functions: %w", err)
 		}
+		got = append(got, libraries)
 	}
-	for _, name := range slices.Sorted(maps.Keys(want)) {
-		if got[name] != want[name] {
-			c.reportDifference(name, differsValue, true)
-		}
-		delete(got, name)
-	}
-	for _, name := range slices.Sorted(maps.Keys(got)) {
-		c.reportDifference(name, differsExtra, true)
+	for _, d := range verify.DiffLibraries(want, got) {
+		c.reportDifference(d.Name, describe(verify.Difference{Kind: d.Kind}), true)
 	}
 	return nil
 }
 
-// compareDatabases compares the databases of one namespace that have keys on either side.
+// compareDatabases compares the databases of one namespace that have keys on either side. It compares database 0 of a cluster in any
+// case, since the primaries may hide their counts.
 func (c *comparison) compareDatabases(atSource map[int]int64) error {
 	here, err := c.countTargetKeys()
 	if err != nil {
 		return err
 	}
-	dbs := slices.Collect(maps.Keys(atSource))
+	dbs := slices.AppendSeq([]int{0}, maps.Keys(atSource))
 	dbs = slices.AppendSeq(slices.AppendSeq(dbs, maps.Keys(here)), maps.Keys(c.Routes.To))
 	slices.Sort(dbs)
 	for _, db := range slices.Compact(dbs) {
@@ -206,8 +265,8 @@ func (c *comparison) compareDatabases(atSource map[int]int64) error {
 		switch {
 		case err != nil:
 			c.reportDifference("", fmt.Sprintf("%%s has no such database, and the source has %d keys there", atSource[db]), false)
-		case to.Target == c.at.Namespace && atSource[db]+here[to.DB] > 0:
-			if err := c.compareDatabase(db, to.DB); err != nil {
+		case to.Target == c.at.Namespace && (atSource[db]+here[to.DB] > 0 || c.clustered && db == 0):
+			if err := c.compareDatabase(db, to.DB, atSource[db]); err != nil {
 				return err
 			}
 		}
@@ -215,13 +274,16 @@ func (c *comparison) compareDatabases(atSource map[int]int64) error {
 	return nil
 }
 
-func (c *comparison) compareDatabase(from, to int) error {
+func (c *comparison) compareDatabase(from, to int, sourceKeys int64) error {
 	for _, target := range c.targets {
 		if _, err := target.conn.Do(c.ctx, "SELECT", strconv.Itoa(to)); err != nil {
 			return fmt.Errorf("select database %d of the namespace: %w", to, err)
 		}
 	}
-	_, err := c.source.conn.Do(c.ctx, "SELECT", strconv.Itoa(from))
+	if c.clustered && from > 0 && sourceKeys == 0 { // Most clusters refuse to select it.
+		return c.compareSelected(true)
+	}
+	err := c.selectSourceDB(from)
 	if reply, _ := errors.AsType[ReplyError](err); strings.Contains(string(reply), "out of range") {
 		c.reportDifference("", "%s has keys there, and the source has no such database", false)
 		return nil
@@ -229,41 +291,27 @@ func (c *comparison) compareDatabase(from, to int) error {
 	if err != nil {
 		return fmt.Errorf("select database %d of the source: %w", from, err)
 	}
-	return c.compareSelected()
+	return c.compareSelected(false)
 }
 
-// compareSourceShards compares the keys of each Redis Cluster shard with the namespace. Keys that exist only in the namespace
-// are counted, but not listed.
-func (c *comparison) compareSourceShards() error {
-	primaries, err := c.Source.Primaries(c.ctx)
-	if err != nil {
-		return err
+func (c *comparison) selectSourceDB(db int) error {
+	if c.clustered && db == c.sourceDB { // A cluster's user needs no permission for SELECT.
+		return nil
 	}
-	c.progress.keys.Store(0) // The recorded total covered only one shard.
-	for _, a := range primaries {
-		if c.source, err = c.connect(a.Dial, "the source"); err != nil {
-			return err
-		}
-		if err := c.compareSelected(); err != nil {
+	for _, source := range c.sources {
+		if _, err := source.conn.Do(c.ctx, "SELECT", strconv.Itoa(db)); err != nil {
 			return err
 		}
 	}
-	here, err := c.countTargetKeys()
-	extra := -c.sum.Keys
-	for _, keys := range here {
-		extra += keys
-	}
-	if extra > 0 {
-		c.sum.Different += extra
-		c.tell(Difference{What: fmt.Sprintf("%%s has %d more keys than all shards of the source together", extra)})
-	}
-	return err
+	c.sourceDB = db
+	return nil
 }
 
 // compareSelected compares the databases that the connections have selected.
-func (c *comparison) compareSelected() error {
+func (c *comparison) compareSelected(sourceEmpty bool) error {
 	run := verify.Comparison{
-		Database: c,
+		Database:    c,
+		SourceEmpty: sourceEmpty,
 		Count: func(keys int64) {
 			c.sum.Keys += keys
 			c.progress.compared.Store(c.sum.Keys)
@@ -274,13 +322,15 @@ func (c *comparison) compareSelected() error {
 }
 
 func (c *comparison) ScanSource(ctx context.Context, visit func(keys []string) error) error {
-	return scanKeys(ctx, c.source.conn, visit)
+	for _, source := range c.sources {
+		if err := scanKeys(ctx, source.conn, visit); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (c *comparison) ScanCopy(ctx context.Context, visit func(keys []string) error) error {
-	if c.clustered { // The namespace also has the keys of the other shards. See compareSourceShards.
-		return nil
-	}
 	for _, target := range c.targets {
 		if err := scanKeys(ctx, target.conn, visit); err != nil {
 			return err
@@ -290,22 +340,29 @@ func (c *comparison) ScanCopy(ctx context.Context, visit func(keys []string) err
 }
 
 func (c *comparison) AbsentFromSource(ctx context.Context, keys []string) ([]string, error) {
-	absent, err := c.source.absent(ctx, keys)
-	if err != nil {
-		return nil, fmt.Errorf("read the source: %w", err)
+	var all []string
+	for i, own := range c.keysBySource(keys) {
+		absent, err := c.sources[i].absent(ctx, own)
+		if err != nil {
+			return nil, fmt.Errorf("read the source: %w", err)
+		}
+		all = append(all, absent...)
 	}
-	return absent, nil
+	return all, nil
 }
 
 func (c *comparison) CompareKeys(ctx context.Context, keys []string) (verify.Findings, error) {
 	found := verify.Findings{Differences: map[string]verify.Difference{}}
-	tolerance := verify.Tolerance{RelativeExpiries: !c.source.expireTime, DefaultPolicy: true}
-	for _, target := range c.targets {
-		differences, err := diffKeys(ctx, c.source, target.inspector, target.OwnKeys(keys), tolerance)
-		if err != nil {
-			return found, err
+	for i, own := range c.keysBySource(keys) {
+		source := c.sources[i].inspector
+		tolerance := verify.Tolerance{RelativeExpiries: !source.expireTime, DefaultPolicy: true}
+		for _, target := range c.targets {
+			differences, err := diffKeys(ctx, source, target.inspector, target.OwnKeys(own), tolerance)
+			if err != nil {
+				return found, err
+			}
+			maps.Copy(found.Differences, differences)
 		}
-		maps.Copy(found.Differences, differences)
 	}
 	return found, nil
 }

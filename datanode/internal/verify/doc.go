@@ -14,6 +14,8 @@
 // A comparison must never report a false success. A read that fails ends it with an error. A value that the source has no command
 // to read is a difference, unless the caller tolerates that and the copy lacks the key.
 //
+// Function libraries are few, so DiffLibraries compares their code directly.
+//
 // The package has no connections. Its callers implement Database, because they reach their servers differently, and each has its
 // own texts for the kinds of difference:
 //
