@@ -17,7 +17,7 @@ import (
 // Comparison compares a source with a namespace by reading each key on both sides with the commands of its type. Types that the import converts
 // are compared in their converted form.
 type Comparison struct {
-	// Keys counts the source's keys, and Different the keys that differ.
+	// Keys counts the source's keys, and Different the keys and function libraries that differ.
 	importer.Verified
 	// First holds the first differences.
 	First []importer.Difference
@@ -96,10 +96,7 @@ func (c *Comparison) CompareDatabase(ctx context.Context, source *importer.Conn,
 		SourceEmpty: source == nil,
 		Count:       func(keys int64) { result.Keys += keys },
 		Report: func(key string, d verify.Difference) {
-			result.Different++
-			if len(result.First) < differencesMax {
-				result.First = append(result.First, importer.Difference{DB: db, Key: key, What: describe(d)})
-			}
+			result.addDifference(importer.Difference{DB: db, Key: key, What: describe(d)})
 		},
 	}
 	if err := run.Run(ctx); err != nil {
@@ -109,7 +106,14 @@ func (c *Comparison) CompareDatabase(ctx context.Context, source *importer.Conn,
 	return nil
 }
 
-// describe says how a key differs, with %s for the namespace's name.
+func (c *Comparison) addDifference(d importer.Difference) {
+	c.Different++
+	if len(c.First) < differencesMax {
+		c.First = append(c.First, d)
+	}
+}
+
+// describe says how a key or a library differs, with %s for the namespace's name.
 func describe(d verify.Difference) string {
 	switch d.Kind {
 	case verify.Unreadable:

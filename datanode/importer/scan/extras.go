@@ -19,6 +19,8 @@ type Extras struct {
 	refused   []Left            // libraries that Atoll can't load
 	notes     []Left            // everything else that is left out or converted
 
+	librariesUnlisted bool // A server has refused to list its libraries.
+
 	indexes    importer.Indexes
 	indexNotes []Left // The indexes, and parts of them, that are left out or converted.
 }
@@ -31,18 +33,26 @@ func ReadExtras(ctx context.Context, c *importer.Conn) (e Extras, err error) {
 
 // addFrom adds the extras of one server. What has been added before, by a retry or from another primary, is not added again.
 func (e *Extras) addFrom(ctx context.Context, c *importer.Conn) error {
+	if err := e.addLibrariesFrom(ctx, c); err != nil {
+		return err
+	}
+	err := e.indexes.AddFrom(ctx, c, func(kind, name string) { e.addIndexNote(Left{Key: name, Type: kind}) })
+	for name, difference := range e.indexes.Differences {
+		e.addIndexNote(Left{Key: name, Type: "search index", As: difference})
+	}
+	return e.recordListingRefused("search indexes", "FT._LIST", err)
+}
+
+func (e *Extras) addLibrariesFrom(ctx context.Context, c *importer.Conn) error {
 	libraries, err := importer.ListLibraries(ctx, c)
+	e.librariesUnlisted = e.librariesUnlisted || errors.Is(err, importer.ErrUnknown)
 	if err := e.recordListingRefused("function libraries", "FUNCTION LIST", err); err != nil {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(libraries)) {
 		e.addLibrary(name, libraries[name])
 	}
-	err = e.indexes.AddFrom(ctx, c, func(kind, name string) { e.addIndexNote(Left{Key: name, Type: kind}) })
-	for name, difference := range e.indexes.Differences {
-		e.addIndexNote(Left{Key: name, Type: "search index", As: difference})
-	}
-	return e.recordListingRefused("search indexes", "FT._LIST", err)
+	return nil
 }
 
 func (e *Extras) addIndexNote(l Left) {

@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -237,95 +235,4 @@ func (s *Source) updateCopiedKeyCount() {
 		values += t.Done.Keys
 	}
 	s.Values.Store(values)
-}
-
-// Compare compares the source with the targets, and changes nothing. It may run beside an import by another Source.
-func (s *Source) Compare(ctx context.Context, c *Comparison) error {
-	defer s.close()
-	if err := s.connect(ctx); err != nil {
-		return err
-	}
-	if err := s.checkKvrocksSlots(ctx); err != nil {
-		return err
-	}
-	listed := map[int]bool{}
-	for _, n := range s.nodes {
-		info, err := n.info(ctx)
-		if err != nil {
-			return err
-		}
-		dbs, err := n.databases(ctx, info)
-		if err != nil {
-			return err
-		}
-		for _, db := range dbs {
-			listed[db] = true
-			err := s.compareRouted(c, db, func(t *importer.Target, to int) error {
-				return n.withDB(ctx, db, func(source *importer.Conn) error { return c.CompareDatabase(ctx, source, db, t, to) })
-			})
-			if err != nil {
-				return err
-			}
-		}
-	}
-	return s.compareEmptyDatabases(ctx, c, listed)
-}
-
-// compareRouted calls compare with the destination of a database, unless the database is left out. It sets the namespace of the
-// differences that compare adds.
-func (s *Source) compareRouted(c *Comparison, db int, compare func(t *importer.Target, to int) error) error {
-	i, to, err := s.Route(db)
-	if err != nil || i < 0 {
-		return err
-	}
-	known := len(c.First)
-	err = compare(s.Targets[i], to)
-	for k := known; k < len(c.First); k++ {
-		c.First[k].Namespace = i
-	}
-	return err
-}
-
-// namespaceDatabases is the number of a namespace's databases.
-const namespaceDatabases = 16
-
-// compareEmptyDatabases reports the keys that the targets have for those of the source's first databases that no node has listed.
-func (s *Source) compareEmptyDatabases(ctx context.Context, c *Comparison, listed map[int]bool) error {
-	infos := map[*importer.Target]Info{}
-	compare := func(db int, t *importer.Target, to int) (err error) {
-		if infos[t] == nil {
-			infos[t], err = readKeyspace(ctx, t)
-		}
-		// A namespace that ignores SELECT would answer for an empty database with the keys of database 0.
-		if err != nil || infos[t]["db"+strconv.Itoa(to)] == "" {
-			return err
-		}
-		return c.CompareDatabase(ctx, nil, db, t, to)
-	}
-	for db := range namespaceDatabases {
-		if listed[db] {
-			continue
-		}
-		err := s.compareRouted(c, db, func(t *importer.Target, to int) error {
-			return s.nodes[0].link.DoWithRetry(ctx, func(*importer.Conn) error { return compare(db, t, to) })
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// readKeyspace returns a field of INFO for each database that has keys in any shard of the target.
-func readKeyspace(ctx context.Context, t *importer.Target) (Info, error) {
-	all := Info{}
-	err := importer.ForEachShard(ctx, t.DialReader, func(_ importer.Shard, conn *importer.Conn) error {
-		info, err := ReadInfoSections(ctx, conn, "keyspace")
-		maps.Copy(all, info)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return all, nil
 }

@@ -30,6 +30,8 @@ type node struct {
 	lost       bool               // events were lost since the last full pass began
 	isAtoll    bool
 	isKvrocks  bool
+
+	databaseCount int // As of the last call of databases. It is 0 if INFO lists them, or if the server has no numbered databases.
 }
 
 func (s *Source) newNode(dial func(context.Context) (*importer.Conn, error)) *node {
@@ -126,6 +128,7 @@ func (n *node) databases(ctx context.Context, info Info) ([]int, error) {
 		}
 		return err
 	})
+	n.databaseCount = count
 	for db := 1; db < count && err == nil; db++ {
 		err = n.withDB(ctx, db, func(c *importer.Conn) error {
 			some, err := HasKeys(ctx, c)

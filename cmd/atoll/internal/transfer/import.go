@@ -231,6 +231,14 @@ func importServer(ctx context.Context, p *cli.Program, l *importer.Live, f *impo
 // differencesShown is the number of differing keys that --verify lists.
 const differencesShown = 20
 
+func differenceLine(d importer.Difference, namespace string) string {
+	subject := fmt.Sprintf("%q in database %d", d.Key, d.DB)
+	if d.Library {
+		subject = fmt.Sprintf("function library %q", d.Key)
+	}
+	return subject + ": " + fmt.Sprintf(d.What, namespace)
+}
+
 func verifyImport(ctx context.Context, p *cli.Program, l *importer.Live, names []string) error {
 	if done, err := verifyKvrocks(ctx, p, l, names); done {
 		return err
@@ -238,12 +246,8 @@ func verifyImport(ctx context.Context, p *cli.Program, l *importer.Live, names [
 	var lines []string
 	stop := p.LogProgress(ctx, func() cli.Progress { return liveProgress(l.Status()) })
 	v, err := l.Verify(ctx, func(d importer.Difference) {
-		subject := fmt.Sprintf("%q in database %d", d.Key, d.DB)
-		if d.Library {
-			subject = fmt.Sprintf("function library %q", d.Key)
-		}
 		if len(lines) < differencesShown {
-			lines = append(lines, subject+": "+fmt.Sprintf(d.What, names[d.Namespace]))
+			lines = append(lines, differenceLine(d, names[d.Namespace]))
 		}
 	})
 	stop()

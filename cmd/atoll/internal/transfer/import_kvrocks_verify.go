@@ -43,18 +43,24 @@ func (k *kvrocksRun) verify(ctx context.Context, ignoreLeft bool) error {
 		return context.Cause(ctx)
 	}
 	var sum scan.Comparison
-	var names []string
+	var namespaces []imported
 	for i, c := range results {
-		names, sum.Keys, sum.Different = append(names, k.migrations[i].to), sum.Keys+c.Keys, sum.Different+c.Different
+		namespaces = append(namespaces, imported{k.migrations[i].to, []*importer.Target{k.migrations[i].target}})
+		sum.Keys += c.Keys
+		sum.Different += c.Different
 		for _, d := range c.First {
 			d.Namespace = i
 			sum.First = append(sum.First, d)
 		}
 	}
-	return errors.Join(append(faults, printComparison(k.Program, &sum, names))...)
+	verdict := printComparison(k.Program, &sum, namespaces, k.flags.finish)
+	if errors.Is(verdict, cli.ErrIncomplete) && errors.Join(faults...) != nil { // Its exit code would hide the failure.
+		verdict = nil
+	}
+	return errors.Join(append(faults, verdict)...)
 }
 
-// compare compares the keys of one namespace. It also fails if the namespace or its token is missing.
+// compare compares one namespace. It also fails if the namespace or its token is missing.
 func (k *kvrocksRun) compare(ctx context.Context, m *migration, c *scan.Comparison) error {
 	tokens, err := m.importedTokens(ctx)
 	if problem, ok := errors.AsType[*adminapi.Problem](err); ok && problem.Status == http.StatusNotFound {
@@ -91,16 +97,28 @@ func verifyKvrocks(ctx context.Context, p *cli.Program, l *importer.Live, names 
 	if err := scanSource(l).Compare(ctx, &c); err != nil {
 		return true, err
 	}
-	return true, printComparison(p, &c, names)
+	var namespaces []imported
+	for i, name := range names {
+		namespaces = append(namespaces, imported{name, l.Routes.Targets[i : i+1]})
+	}
+	return true, printComparison(p, &c, namespaces, l.Finish)
 }
 
-func printComparison(p *cli.Program, c *scan.Comparison, names []string) error {
+// printComparison also prints the function libraries that an import leaves out, unless an import is finishing and reports them itself.
+func printComparison(p *cli.Program, c *scan.Comparison, namespaces []imported, finishing bool) error {
 	for _, d := range c.First[:min(len(c.First), differencesShown)] {
-		fmt.Fprintf(p.Stdout, "%q in database %d: %s\n", d.Key, d.DB, fmt.Sprintf(d.What, names[d.Namespace]))
+		fmt.Fprintln(p.Stdout, differenceLine(d, namespaces[d.Namespace].name))
+	}
+	var report importer.Report
+	if !finishing {
+		report = printReport(p, namespaces)
 	}
 	fmt.Fprintf(p.Stdout, "%d keys are compared, %d differ.\n", c.Keys, c.Different)
 	if c.Different > 0 {
 		return errors.New("the source and the namespaces differ")
+	}
+	if report.Count(importer.LeftOut) > 0 {
+		return fmt.Errorf("%w: the import leaves out function libraries, as listed above", cli.ErrIncomplete)
 	}
 	return nil
 }

@@ -48,17 +48,7 @@ func finishImport(ctx context.Context, p *cli.Program, err error, namespaces []i
 
 // reportImport prints the final summary of an import: what was left out or converted, by namespace and kind.
 func reportImport(ctx context.Context, p *cli.Program, err error, namespaces []imported) error {
-	var report importer.Report
-	for _, namespace := range namespaces {
-		for _, n := range importer.ReportOf(namespace.targets) {
-			line := noteLine(n)
-			if len(n.Names) > 0 && n.Outcome != importer.Unselected {
-				line += " in namespace " + adminapi.Escape(namespace.name)
-			}
-			fmt.Fprintln(p.Stdout, line)
-			report = append(report, n)
-		}
-	}
+	report := printReport(p, namespaces)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		fmt.Fprintln(p.Stdout, "The import is not finished: repeat the command to resume it, and add --finish to complete it.")
@@ -76,6 +66,22 @@ func reportImport(ctx context.Context, p *cli.Program, err error, namespaces []i
 		fmt.Fprintln(p.Stdout, "Nothing is missing, and the namespaces take writes: point the application here.")
 	}
 	return nil
+}
+
+// printReport prints the reports of the namespaces' targets, and returns all their notes.
+func printReport(p *cli.Program, namespaces []imported) importer.Report {
+	var report importer.Report
+	for _, namespace := range namespaces {
+		for _, n := range importer.ReportOf(namespace.targets) {
+			line := noteLine(n)
+			if len(n.Names) > 0 && n.Outcome != importer.Unselected {
+				line += " in namespace " + adminapi.Escape(namespace.name)
+			}
+			fmt.Fprintln(p.Stdout, line)
+			report = append(report, n)
+		}
+	}
+	return report
 }
 
 // noteLine returns a line such as `Left out: module MBbloomCF: 25 ("a", "b", ...)`.
