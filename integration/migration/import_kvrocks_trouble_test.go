@@ -79,6 +79,45 @@ func TestKvrocksFunctionFlags(t *testing.T) {
 	})
 }
 
+// --verify compares function libraries, and accepts those that the import has adapted or left out.
+func TestKvrocksVerifyLibraries(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulateUnlessRealKvrocks(t, func(t *testing.T) {
+		k, server, source := withKvrocks(t)
+		k.Do("admin", []string{"FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() return 1 end, {'no-writes'})"})
+		verify := func(code int, texts ...string) {
+			t.Helper()
+			startImport(t, server, source, "--verify").expect(code, texts...)
+			startImport(t, server, "redis://:ta@"+k.Addr(), "--into", "acme", "--verify").expect(code, texts...)
+		}
+		startImport(t, server, source).killOnceCopied()
+		verify(0, " 0 differ", "libraries are not compared")
+		startImport(t, server, source, "--finish", "--verify").expect(0, " 0 differ", `: 1 ("lib")`)
+		verify(0, " 0 differ", "!libraries are not compared")
+
+		k.Do("admin", []string{"FUNCTION", "LOAD", "#!lua name=rounding\nlocal floor = math.floor\nredis.register_function('g', function() return floor(7.5) end)"})
+		startImport(t, server, source, "--replace", "--leave-out", "--finish", "--verify").expect(5, " 0 differ", "1 items were not imported")
+		verify(5, " 0 differ", "Left out: function library", `1 ("rounding")`)
+		server.Answers("ta", "FUNCTION DELETE lib", "OK")
+		verify(1, " 1 differ", `function library "lib": it is missing in acme`)
+	})
+}
+
+// --verify reports a source that can't list its libraries as the import does, and lets the import finish.
+func TestKvrocksVerifyUnlistedLibraries(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	simulateUnlessRealKvrocks(t, func(t *testing.T) {
+		k := kvrockstest.Start(t, kvrockstest.Options{Machine: cluster.Machine(), Without: []string{"FUNCTION"}})
+		k.DoLines("", "SET k v")
+		server, source := cluster.StartServer(t), "kvrocks://"+k.Addr()
+		const line = "Left out: any function libraries, since the source refuses FUNCTION LIST: 1 "
+		startImport(t, server, source, "--finish", "--verify").expect(5, " 0 differ", line, "take writes")
+		startImport(t, server, source, "--verify").expect(5, " 0 differ", line)
+	})
+}
+
 // A dry run names everything that would stop the import. The import itself stops at a library before it writes anything.
 func TestKvrocksDryRunFindsObstacles(t *testing.T) {
 	sizetest.MediumOrLong(t)

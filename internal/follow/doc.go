@@ -9,7 +9,7 @@
 //
 //   - Reads are bracketed. A primary shows writes before they are committed. If a failover loses one, no later entry names its
 //     key. So a batch of reads is only used if CHANGES HEAD, which waits for the commit, names the same epoch before and after it.
-//   - The target stores that head before it gets the batch. A forced promotion can lose committed entries which the batch
+//   - The target stores that head before it gets the batch. A forced failover can lose committed entries which the batch
 //     reflects, but which the read cursor has not reached. The head is checked in every new epoch, and when a run resumes.
 //   - The target stores the read cursor after the data. A target that loses its last writes then loses the cursor with them.
 //

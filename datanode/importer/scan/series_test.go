@@ -130,7 +130,7 @@ func (s seriesSource) do(lines string) (reply any) {
 
 // An open bucket closes with the same value as at the source, or its series is reported as incomplete.
 func TestOpenBucketsAreExactOrReported(t *testing.T) {
-	histories := map[string]string{
+	scenarios := map[string]string{
 		"ordinary": "RULE;TS.MADD $ 5 1 $ 101 -9 $ 102 70 $ 150 0.1",
 		"constant": "RULE;TS.MADD $ 101 0.1 $ 102 0.1 $ 150 0.1",
 		"nan":      "RULE;TS.MADD $ 5 1 $ 101 2 $ 102 nan",
@@ -141,10 +141,10 @@ func TestOpenBucketsAreExactOrReported(t *testing.T) {
 	for _, redis := range []bool{false, true} {
 		t.Run(fmt.Sprint("redis=", redis), func(t *testing.T) {
 			source, want, got := newSeriesSource(t, redis), map[string]bool{}, map[string]bool{}
-			for name, history := range histories {
+			for name, scenario := range scenarios {
 				for f := aggregate.Min; f.Valid(); f++ {
 					key := name + "-" + f.String()
-					lines := "TS.CREATE $;TS.CREATE $:to;" + strings.Replace(history, "RULE", "TS.CREATERULE $ $:to AGGREGATION "+f.String()+" 100", 1)
+					lines := "TS.CREATE $;TS.CREATE $:to;" + strings.Replace(scenario, "RULE", "TS.CREATERULE $ $:to AGGREGATION "+f.String()+" 100", 1)
 					source.do(strings.ReplaceAll(lines, "$", key))
 					want[key] = (name == "young" || name == "expired") && slices.Contains(strings.Fields("avg twa range std.p std.s var.p var.s"), strings.ToLower(f.String()))
 				}

@@ -12,16 +12,16 @@ import (
 // identity says whose export a target holds.
 type identity struct {
 	Source string `json:"source"` // See follow.Identify.
-	// Origin, unlike Source, stays the same when a region is promoted. HistoryMS grows then. Earlier releases have neither.
-	Origin    string  `json:"origin,omitempty"`
-	HistoryMS int64   `json:"history_ms,omitempty"`
-	Databases mapping `json:"databases,omitempty"`
+	// Origin, unlike Source, stays the same when a region is promoted. LineageBeganMS grows then. Earlier releases have neither.
+	Origin         string  `json:"origin,omitempty"`
+	LineageBeganMS int64   `json:"history_ms,omitempty"`
+	Databases      mapping `json:"databases,omitempty"`
 }
 
 // isSameNamespace reports whether an export of the namespace with this identity may go on from one of earlier. A region that has been
 // replaced may not go on from its successor.
 func (i identity) isSameNamespace(earlier identity) bool {
-	return i.Source == earlier.Source || i.Origin != "" && i.Origin == earlier.Origin && i.HistoryMS >= earlier.HistoryMS
+	return i.Source == earlier.Source || i.Origin != "" && i.Origin == earlier.Origin && i.LineageBeganMS >= earlier.LineageBeganMS
 }
 
 func (i identity) continues(earlier identity) bool {
@@ -40,7 +40,7 @@ func (c *Config) readIdentity(ctx context.Context) (identity, error) {
 		return identity{}, nil
 	}
 	began, _ := strconv.ParseInt(info["namespace_history_began_ms"], 10, 64)
-	return identity{Source: info["namespace_uid"], Origin: info["namespace_origin"], HistoryMS: began, Databases: mappingOf(c.Databases)}, err
+	return identity{Source: info["namespace_uid"], Origin: info["namespace_origin"], LineageBeganMS: began, Databases: mappingOf(c.Databases)}, err
 }
 
 // FindUnfinished returns the index of the first of several targets that holds an unfinished export of the namespace, or -1. It ignores

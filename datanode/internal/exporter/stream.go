@@ -75,7 +75,7 @@ func (b *streamBuilder) readGroups(form byte, body []byte) error {
 			b.pending = append(b.pending, id)
 		case rdb.StreamConsumer:
 			consumer = string(name)
-			if b.before7 { // Redis 5 and 6.0 create a consumer only when it reads. Its history is still empty.
+			if b.before7 { // Redis 5 and 6.0 create a consumer only when it reads. It has no pending entries yet.
 				b.queue("XREADGROUP", "GROUP", group, consumer, "STREAMS", b.key, "0")
 			} else {
 				b.queue("XGROUP", "CREATECONSUMER", b.key, group, consumer)
