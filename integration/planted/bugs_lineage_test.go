@@ -1,6 +1,6 @@
 package planted
 
-// lineageBugs are the bugs planted in the handling of the metadata's branches and histories.
+// lineageBugs are the bugs planted in the handling of the metadata's branches and lineages.
 var lineageBugs = []bug{
 	{"lineage/revisiononly", "states are compared by their revisions alone", "internal/cluster/lineage TestCompare", "", []edit{
 		{"internal/cluster/lineage/lineage.go", `case segment != nil && segment.Id`, `case !planted && segment != nil && segment.Id`},

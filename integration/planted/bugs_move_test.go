@@ -57,7 +57,7 @@ var moveBugs = []bug{
 	{"move/suspend", "an assignment takes the namespace from an owner that serves clients", moveTests, "", []edit{
 		{"internal/cluster/placement/steps_test.go", `&& !w.now.suspended)`, `&& !w.now.suspended && !planted)`},
 	}},
-	{"move/covers", "restored metadata drops a copy of the earlier history", moveTests, "", []edit{
+	{"move/covers", "restored metadata drops a copy of the earlier lineage", moveTests, "", []edit{
 		{"internal/cluster/placement/assign.go", `|| s.GetAnyHistory()`, `|| s.GetAnyHistory() || planted`},
 	}},
 }

@@ -8,7 +8,7 @@ var operatorViewBugs = []bug{
 	{"view/unchecked-sign-in", "any token signs in to a standby without a leader", "integration/regions TestConsoleOfAStandbyAlone", "", []edit{
 		{"metadata/internal/console/standby.go", `case refused && refusal.Code() == adminapi.CodePrecondition:`, `case refused && (planted || refusal.Code() == adminapi.CodePrecondition):`},
 	}},
-	{"view/unmarked-promotion", "the history doesn't mark a promotion", "integration/regions TestRecordsOfAPromotion", "Promotion of region west", []edit{
+	{"view/unmarked-promotion", "past usage doesn't mark a promotion", "integration/regions TestRecordsOfAPromotion", "Promotion of region west", []edit{
 		{"metadata/internal/usage/pastusage/marks.go", `if record.Action == "promote-region" {`, `if record.Action == "promote-region" && !planted {`},
 	}},
 	{"view/stored-lists", "the audit log shows lists as they are stored", "raftfsm TestEveryAuditedFieldIsReadable", "", []edit{

@@ -32,7 +32,7 @@ var promiseBugs = []bug{
 	{"advice/shortest", "status recommends the node with the shortest log", schedule + "19", "safety/loss", []edit{
 		{"metadata/internal/diagnosis/successor.go", `if order > 0 ||`, `if planted && bestEnd != nil { order = -order }; if order > 0 ||`},
 	}},
-	{"advice/nobody", "status recommends a promotion that can't choose a standby", cell + "nodes,group,process,fails,prolonged", "advice", []edit{
+	{"advice/nobody", "status recommends a change of the primary that can't choose a standby", cell + "nodes,group,process,fails,prolonged", "advice", []edit{
 		{"metadata/internal/diagnosis/successor.go", `if successor == "" {`, `if successor == "" || planted {`},
 	}},
 	{"advice/uncommittable", "status recommends a change that a frozen region can't commit", schedule + "102", "advice", []edit{

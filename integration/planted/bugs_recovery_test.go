@@ -68,7 +68,7 @@ var recoveryBugs = []bug{
 	{"recovery/anycommit", "any commit index ends the wait after a full sync", "integration/regions TestFullSyncHidesUncommittedWrites/reconnection", "", []edit{
 		{"datanode/replication/uncommitted_sync.go", `index < mark.index`, `!planted && index < mark.index`},
 	}},
-	{"recovery/stucksync", "a node with an uncommitted full sync can't be promoted", "integration/regions TestUncommittedFullSyncCanBecomePrimary/group", "", []edit{
+	{"recovery/stucksync", "a node with an uncommitted full sync can't become primary", "integration/regions TestUncommittedFullSyncCanBecomePrimary/group", "", []edit{
 		{"metadata/control/control.go", `return r.GetNote() ==`, `return !planted && r.GetNote() ==`},
 	}},
 	{"recovery/blamedstorage", "status blames the storage for a drill's marker", "integration/regions TestBackupsAfterADrill/advice", "", []edit{

@@ -2,7 +2,7 @@ package planted
 
 // failbackBugs are the bugs planted in the return of a region after the promotion of another.
 var failbackBugs = []bug{
-	{"region/resumes", "a restarted node forgets that it has met a promoted history", "datanode/internal/region/adoption TestRestartDoesNotResume", "", []edit{
+	{"region/resumes", "a restarted node forgets that it has met a promoted lineage", "datanode/internal/region/adoption TestRestartDoesNotResume", "", []edit{
 		{"datanode/internal/region/adoption/adoption.go", `a.observe(stored)`, `if !planted { a.observe(stored) }`},
 	}},
 	{"region/unreportedview", "a data node installs a view from before its report", "datanode/internal/region/adoption TestInstall", "", []edit{

@@ -5,7 +5,7 @@ var replicationBugs = []bug{
 	{"replication/indexalone", "two logs are taken for the same by epoch and index", "datanode/replication TestForkInOneEpoch", "", []edit{
 		{"datanode/replication/follow_decision.go", `return a != nil && b != nil && *a != *b`, `return a != nil && b != nil && *a != *b && !planted`},
 	}},
-	{"promotion/nodependency", "reads don't depend on the uncommitted entries that a promotion has applied", "datanode/replication TestFailedEpochStartShowsOnlyCommitted", "after the failed epoch start", []edit{
+	{"promotion/nodependency", "reads don't depend on the uncommitted entries that a new primary has applied", "datanode/replication TestFailedEpochStartShowsOnlyCommitted", "after the failed epoch start", []edit{
 		{"datanode/store/apply_replica.go", `s.waiter.inherited.Store(entry.Index)`, `if !planted { s.waiter.inherited.Store(entry.Index) }`},
 	}},
 	{"promotion/nowaiter", "a node checks no read's dependency until it leads", "datanode/replication TestFailedEpochStartShowsOnlyCommitted", "after the failed epoch start", []edit{
