@@ -31,6 +31,7 @@ import (
 
 const (
 	roundInterval = 200 * time.Millisecond
+	idleInterval  = time.Second // Without a switch. One that begins changes the state, which ends the wait.
 	// A switchover pauses its group's writes even if it fails, so further attempts become rarer.
 	switchoverBackoffMin = 3 * time.Second
 	switchoverBackoffMax = 30 * time.Second
@@ -39,7 +40,7 @@ const (
 // Run advances the switch in progress whenever the node is the Raft leader, until ctx ends.
 func Run(ctx context.Context, node *consensus.Node, groups *control.Controller, log *slog.Logger) {
 	observer := Observer{Node: node, Control: groups}
-	loop := leadership.Loop{Node: node, Interval: roundInterval, StateChanged: node.Feed().Changed}
+	loop := leadership.Loop{Node: node, Interval: idleInterval, StateChanged: node.Feed().Changed, ReadFirst: true}
 	loop.Run(ctx, func(term *leadership.Term) {
 		var c *controller
 		for term.Next() {
