@@ -135,7 +135,7 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	err = runTasks(ctx, n.startTasks)
 	if err == nil {
-		n.forwarding.scripts.Linger() // The sessions have left, and their new nodes may still fetch their scripts.
+		n.forwarding.scripts.Linger() // The clients have moved to other nodes, which may still fetch cached scripts from this one.
 	}
 	if n.mustRecordRemoval() {
 		err = errors.Join(err, n.identity.RecordRemoved())
@@ -143,8 +143,7 @@ func (n *Node) Run(ctx context.Context) error {
 	return err
 }
 
-// startTasks starts the tasks that don't need the metadata service. They run concurrently, and none waits for the join: clients
-// get LOADING until the node has a view and data.
+// startTasks starts the join, and the tasks that needn't wait for it. Clients get LOADING until the node has a view and data.
 func (n *Node) startTasks(start startFunc) {
 	n.startRemovalChecks(start)
 	n.startRegions(start)

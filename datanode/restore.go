@@ -175,7 +175,7 @@ func shownShardID(s placement.Shard) uint64 {
 
 // unservedReason returns "" if the save has a copy of the shard that can be served.
 func (s *Save) unservedReason(shard placement.Shard) string {
-	// The restored cluster has a new lineage, in which every seal holds.
+	// The restored cluster has a new lineage, in which a copy that a move has sealed can never be served again.
 	admission := placement.Admission{Group: s.group, Placement: shard.Placement}
 	err := placement.Check(admission, s.saved.NamespaceCopyState(uint64(shard.ID)))
 	switch {

@@ -80,8 +80,8 @@ func (t *txn) restoredPlacement(shard Shard, savedID uint32) *atollpb.Placement 
 	case next.Owner == savedID:
 		next.Owner = firstGroup
 	case next.Owner == firstGroup:
-		// The shard was in the former group 1, but the new group 1 has another group's rows. No copy was placed at
-		// this revision, so none that the node has counts as the shard's.
+		// The shard was in the former group 1, but the new group 1 has another group's rows. Setting PlacedBy to
+		// the current revision makes the node ignore any copy of the shard that it has.
 		next.PlacedBy = t.index
 	}
 	if next.State == placement.Pending || next.State == placement.Unused { // Its split is abandoned.

@@ -158,7 +158,8 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 //
 // If the metadata was restored from an old backup, the node's log may have an unknown history id and still be the
 // newest copy of the data. The errors for that case must not mention --discard-data, because a node started with that
-// flag deletes its data when it sees the flag in an error.
+// flag deletes its data when it sees the flag in an error. For the same reason, the phrase "start it with --discard-data"
+// must never change (see membership.Discardable).
 func (c *RegisterNode) validateData(t *txn, group *atollpb.Group) *Error {
 	began := uint64(0)
 	if len(group.Epochs) > 0 {

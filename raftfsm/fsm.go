@@ -16,8 +16,7 @@ type FSM struct {
 	// need no lock, and never see half a command. There is one writer: the caller must not run Apply, Restore and
 	// Install concurrently.
 	state atomic.Pointer[State]
-	// feed has the recent changes. A change is added to it after state has it, so the feed is never ahead of the state
-	// while commands are applied.
+	// feed has the recent changes. A delta is added after state has it. Only the note for NarrowedAccess comes earlier.
 	feed *Feed
 }
 
@@ -91,8 +90,8 @@ func (f *FSM) ApplyInTerm(index, term uint64, data []byte) (Outcome, error) {
 	return Outcome{Result: result}, nil
 }
 
-// isAudited reports whether a command that has changed the state in t gets an audit record. The end of a session
-// doesn't, unless it revokes temporary tokens.
+// isAudited reports whether a command that has changed the state in t gets an audit record. Commands whose unaudited
+// method returns true get none (sessions, Raft terms, a tenant's own settings), unless they revoke tokens.
 func isAudited(command Command, t *txn) bool {
 	optional, ok := command.(interface{ unaudited() bool })
 	if !ok || !optional.unaudited() {

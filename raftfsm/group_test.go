@@ -78,7 +78,7 @@ func TestDataOfAnotherHistoryIsRefused(t *testing.T) {
 	m := newCluster(t)
 	foreign := register("n1")
 	foreign.HasData, foreign.DataHistoryID = true, "foreign"
-	if err := m.refused(CodePrecondition, foreign); !strings.Contains(err.Message, "--discard-data") {
+	if err := m.refused(CodePrecondition, foreign); !strings.Contains(err.Message, "start it with --discard-data") {
 		t.Fatalf("refusal %v", err)
 	}
 	m.do(register("n1"))
@@ -112,7 +112,7 @@ func TestDataIsNewerThanTheState(t *testing.T) {
 	m.do(register("n1"))
 	epoch := m.group().Epoch
 	newer.DataEpoch = epoch // The metadata knows this epoch.
-	if err := m.refused(CodePrecondition, newer); !strings.Contains(err.Message, "--discard-data") {
+	if err := m.refused(CodePrecondition, newer); !strings.Contains(err.Message, "start it with --discard-data") {
 		t.Errorf("refusal %v", err)
 	}
 	m.index = 200

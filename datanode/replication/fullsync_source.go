@@ -304,12 +304,12 @@ func (u *upload) sendFile(ctx context.Context, i uint32, from uint64) (crc uint3
 			u.quiet = 0
 		} else {
 			u.quiet += n
-			if u.quiet > quietMax {
-				if err := stream.Send(&atollpb.SnapshotFrame{}); err != nil { // An empty frame keeps the follower from timing out.
-					return 0, err
-				}
-				u.quiet = 0
+		}
+		if u.quiet > quietMax {
+			if err := stream.Send(&atollpb.SnapshotFrame{}); err != nil { // An empty frame keeps the follower from timing out.
+				return 0, err
 			}
+			u.quiet = 0
 		}
 		offset += uint64(n)
 	}

@@ -122,7 +122,7 @@ func (r *leaderState) nextInSyncChange() (change group.Change, ask bool) {
 }
 
 // renewLease asks the metadata leader for a lease. known is the revision of the record that this primary has, from
-// which the leader learns whether it has seen a change of the failover settings.
+// which the metadata leader learns whether the primary has seen a change of the failover settings.
 func (r *leaderState) renewLease(ctx context.Context, known uint64) {
 	ctx, cancel := context.WithTimeout(ctx, r.m.cfg.TimeoutScale.Scale(metadataTimeout))
 	defer cancel()

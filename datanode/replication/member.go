@@ -53,11 +53,11 @@ type Member struct {
 	starting   string
 	rolledBack string // The reason that blockIfRolledBack puts in blocked.
 	// roundBlock is the reason in blocked if it holds for only one round of Run, or nil. An expulsion, a halt and
-	// rolledBack are such reasons: they follow from the view, so each round decides them anew. A round that finds no
-	// expulsion or halt first puts starting in its place. Only Run's goroutine uses it.
+	// rolledBack are such reasons: they follow from the view, so each round decides them anew. If the next round finds no
+	// expulsion or halt, it replaces this reason by starting. Only Run's goroutine uses it.
 	roundBlock *string
 	// uncommitted is set after a full sync, until its last entries are committed. It also keeps the node from serving.
-	// It is apart from blocked, because a change of role must not lift it.
+	// It is separate from blocked, because a change of role must not lift it.
 	uncommitted atomic.Pointer[uncommittedSync]
 
 	// Only Run's goroutine uses these four fields.
@@ -67,8 +67,8 @@ type Member struct {
 	wasFenced   bool // Whether this process has paused for a promotion of its region.
 
 	votes voteStore
-	// leader is nil unless this node is the primary of a group with an in-sync set. becomePrimary sets it while the
-	// epoch can't be fenced, and stopLeading clears it.
+	// leader is nil unless this node is the primary of a group with an in-sync set. becomePrimary sets it inside
+	// runUnlessFenced, so that no fence request comes in between. stopLeading clears it.
 	//
 	// A leaderState that is found here may have ended. A primary that has fenced its own epoch keeps it until the
 	// record names a new epoch, because it still sends its log to the replicas.
@@ -386,7 +386,7 @@ func (m *Member) reconcileRole(ctx context.Context) error {
 	if record, ok := m.groupRecord(placed, view); ok {
 		return m.applyGroupRecord(ctx, placed, record, view)
 	}
-	// The group has no record, or this node is its primary and needs a newer view first.
+	// The group has no record, or this node has no view yet, or it is the primary and needs a newer view first.
 	isPrimary := placed.Group.GetPrimary() == m.cfg.NodeID
 	viewIsBehind := view == nil || view.Revision() < placed.Group.GetModifiedRevision()
 	switch {

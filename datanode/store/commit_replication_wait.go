@@ -34,8 +34,8 @@ type commitWaiters struct {
 	current atomic.Pointer[CommitWaiter]
 	next    atomic.Pointer[CommitWaiter] // Replaces current when the store becomes a primary.
 
-	// inherited is the last entry from before this node's term as the primary that was applied although it wasn't known
-	// to be committed, or 0. Such entries exist because a node that is about to lead applies its whole log.
+	// inherited is the last entry that was applied from the log although it wasn't known to be committed, or 0. That
+	// happens when a node is about to lead, when Open replays the log, and during a full sync.
 	//
 	// The lock stripes don't record which keys those entries changed. Every read at the level Replicated or above
 	// therefore depends on this index, whatever its keys are (see readDependency). applyNext raises it before it

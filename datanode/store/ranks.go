@@ -74,7 +74,7 @@ func (r *Ranks) cloneIndexForTx() {
 	tx.eachWriteSetRow(&tx.others, r.ownFrom, prefixEnd(r.prefix), writeindex.Written|writeindex.Deleted, func(p *txRow) {
 		r.index.RecordInsertOrDelete(p.key[len(r.prefix):], p.exists)
 	})
-	r.own = (writeindex.View{})
+	r.own = writeindex.View{}
 	if tx.reader.ranks == nil {
 		tx.reader.ranks = make(map[string]*fence.Index)
 	}

@@ -40,7 +40,7 @@ type Store struct {
 
 	// versions is the highest version that any value with sub rows has got. A primary's transactions draw new versions
 	// from it. Every log entry carries its value, and apply raises it to the entry's, so neither a restarted nor a
-	// newly chosen primary reuses a version that is in its data.
+	// newly chosen primary reuses a version that is in its data. Keyspaces and search indexes draw their numbers from it too.
 	versions  atomic.Uint64
 	spilling  sync.Map // Version numbers of large values that are still being written. Garbage collection skips them.
 	pace      writePace
@@ -52,7 +52,8 @@ type Store struct {
 	// so the Applied that it points to is never modified.
 	//
 	// Applied doesn't mean committed. A primary applies an entry right after appending it, and delays the replies
-	// instead (see CommitWaiter). A replica applies an entry only once the group has committed it.
+	// instead (see CommitWaiter). A replica normally applies only committed entries. See commitWaiters.inherited for the
+	// exceptions.
 	applied       atomic.Pointer[Applied]
 	appliedSignal broadcast.Signal // Wakes WaitApplied.
 	waiter        commitWaiters

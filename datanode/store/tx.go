@@ -116,8 +116,9 @@ type Tx struct {
 	// Commit computes it while the locks are still held, and only for a transaction that has written nothing. A
 	// transaction with writes waits for its own entry, which comes after every entry that it has read.
 	dependsOn uint64
-	// durability is the level that the namespace guaranteed when the transaction began. It decides what the store
-	// tracks for the transaction. How long Commit waits is decided by its argument, which may differ.
+	// durability is the level that the namespace guaranteed when the transaction began, unless a move has set another.
+	// It decides what the store tracks for the transaction, and whether replicas must fsync its entry.
+	// How long Commit waits is decided by its argument, which may differ.
 	durability Durability
 
 	isImport bool // The transaction may write even while an import from another server forbids writes.

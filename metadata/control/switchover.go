@@ -47,7 +47,8 @@ type switchoverState struct {
 	failedTarget string
 
 	// nextAutoAt is the earliest time for an automatic switchover. Even a failed switchover may pause the writes, so each failure
-	// delays the next one by autoBackoff. A change of the primary resets the backoff. Requested switchovers are not delayed.
+	// delays the next one by autoBackoff. The backoff is reset when this controller has replaced the primary. Requested
+	// switchovers are not delayed.
 	nextAutoAt  time.Time
 	autoBackoff retry.Backoff
 }

@@ -16,7 +16,7 @@ type Watch struct {
 	Leased time.Duration
 	// Gone means that the primary's process was found dead, so its successor need not wait for its lease to expire.
 	//
-	// The finding must be newer than every promise and every lease. The process may have restarted since, and obtained
+	// The probe must be later than every promise and every lease. The process may have restarted since, and obtained
 	// a lease from the leader, or from a member that had not promised yet. GrantLease and RecordPromise therefore clear
 	// the flag, and the caller must probe the primary again.
 	Gone bool

@@ -19,8 +19,9 @@ type Peer struct {
 	// Silent means that the replica has not acknowledged anything for a while, or its connection has ended. Its next
 	// acknowledgement clears the flag.
 	//
-	// Neither Silent nor Lagging ends the wait for a member of the in-sync set. They only make the primary request its
-	// removal. Until the removal is committed, the member could still become the primary.
+	// Neither Silent nor Lagging ends the wait for a member of the in-sync set. They make the primary request its removal.
+	// Until the removal is committed, the member could still become the primary. A silent member also doesn't count for
+	// HasWriteQuorum.
 	Silent  bool
 	Lagging bool // The replica answers, but is too slow for the in-sync set.
 }

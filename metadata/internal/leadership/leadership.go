@@ -7,7 +7,7 @@
 //   - A new leader has not yet applied the entries of earlier terms. It would decide on an old state.
 //   - A loop that reads the state and then waits for a change misses a change that happens in between.
 //
-// So a Loop calls a function once for each term in which this node leads and has applied all earlier entries. The function
+// So a Loop calls a function for each term in which this node leads and has applied all earlier entries. The function
 // keeps the term's state in local variables, and takes steps until the term ends:
 //
 //	loop := leadership.Loop{Node: node, StateChanged: node.Feed().Changed, Interval: time.Second}
@@ -24,7 +24,7 @@
 //     another step, provided that the step reads its inputs after Next has returned. Several events may cause only one step.
 //   - The function of one term returns before that of the next term is called. Both run on the goroutine of Run.
 //   - A step is not interrupted when its term ends. It must propose with consensus.Node.ProposeInTerm, which refuses a
-//     term that has ended.
+//     term that has ended. That check precedes the append, so a command that is derived from reports must also use compare-and-set.
 //
 // Raft announces an election, but not the moment at which the winner has applied the earlier entries. A loop notices that at its
 // next event or timeout. A loop that must not wait so long sets ReadFirst.
