@@ -16,9 +16,14 @@ import (
 
 const transcriptDir = "../../datanode/command/family/testdata/transcript"
 
+// transcriptRoots hold the folders of all transcripts.
+var transcriptRoots = []string{filepath.Dir(transcriptDir), "../../datanode/command/internal/handler/searchcmd/testdata"}
+
 // simulateWithTranscripts is simulation.Run for a body that reads transcripts. It lists them first, so that Go's test cache notices changes.
 func simulateWithTranscripts(t *testing.T, body func(*testing.T)) {
-	cluster.FilesBelow(t, filepath.Dir(transcriptDir))
+	for _, root := range transcriptRoots {
+		cluster.FilesBelow(t, root)
+	}
 	simulation.Run(t, body)
 }
 
@@ -79,9 +84,13 @@ func skipIfClockDiffers(t *testing.T) {
 
 // allTranscripts runs the transcripts of all folders in parallel, including those of later versions of Redis, its modules and Valkey.
 func allTranscripts(t *testing.T, open func(*testing.T) compare.Conn) {
-	dirs, err := filepath.Glob(transcriptDir + "*")
-	if len(dirs) == 0 {
-		t.Fatalf("no transcripts: %v", err)
+	var dirs []string
+	for _, root := range transcriptRoots {
+		found, err := filepath.Glob(filepath.Join(root, "transcript*"))
+		if len(found) == 0 {
+			t.Fatalf("no transcripts in %s: %v", root, err)
+		}
+		dirs = append(dirs, found...)
 	}
 	for _, dir := range dirs {
 		t.Run(filepath.Base(dir), func(t *testing.T) {
