@@ -46,7 +46,7 @@ func (n *Node) startRetentionClock(start startFunc) {
 }
 
 func (n *Node) saveRetentionClock(ctx context.Context) {
-	n.retention.Run(ctx, func() bool { return n.isEnabled(feature.OlderDisks) })
+	n.retention.Run(ctx, func() bool { return n.isEnabled(feature.RetentionClock) })
 }
 
 // storeOptions returns the options for a store in dir. The node opens no store itself: the member does, in replication.go.

@@ -315,7 +315,7 @@ func (t *txn) revokeDataRole(nodeID string) bool {
 
 func (t *txn) pruneRemovedKeys() {
 	removed := slices.DeleteFunc(slices.Collect(t.NodeKeys()), func(k *atollpb.NodeKey) bool { return len(k.Roles) > 0 })
-	if feature.OlderDisks.EnabledAt(t.Format()) {
+	if feature.RemovedKeys.EnabledAt(t.Format()) {
 		slices.SortStableFunc(removed, func(a, b *atollpb.NodeKey) int { return cmp.Compare(a.EnrolledMs, b.EnrolledMs) })
 		removed = removed[:max(0, len(removed)-removedKeysKept)]
 	}

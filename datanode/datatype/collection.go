@@ -25,7 +25,7 @@ type Space struct {
 	// Longest is the maximum length in bytes to which a string may grow. 0 means MaxStringBytes.
 	Longest int64
 	// Format is the cluster's format version. It must be set to create or change a Bloom filter.
-	// Below ListGapsFormat, list edits leave no gaps.
+	// Below feature.ListGaps, list edits leave no gaps.
 	Format uint64
 	// AllSlots tells Restore and RestoreFrom that the namespace has only one shard.
 	AllSlots bool

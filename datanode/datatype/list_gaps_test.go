@@ -234,7 +234,7 @@ func transition(t *testing.T, before, after store.Row, format uint64) string {
 
 // A change that would move much of a list rewrites it. After an insertion, the new rows have gaps if the format allows them.
 func TestListGapsRewrite(t *testing.T) {
-	for format, want := range map[uint64]int{feature.ListGaps.Format() - 1: 0, store.ListGapsFormat: gapsMax / 2} {
+	for format, want := range map[uint64]int{feature.ListGaps.Format() - 1: 0, feature.ListGaps.Format(): gapsMax / 2} {
 		e := newEditedList(t, datatype.DefaultLimits)
 		e.format, e.padding = format, 4000
 		e.fill(t, 1000)
@@ -271,7 +271,7 @@ func TestListGapsRewrite(t *testing.T) {
 
 // A move to unused indexes writes and deletes a row for each element, so it may be too much work where a move by one index isn't.
 func TestListMoveCountsDeletedRows(t *testing.T) {
-	for format, want := range map[uint64]bool{feature.ListGaps.Format() - 1: false, store.ListGapsFormat: true} {
+	for format, want := range map[uint64]bool{feature.ListGaps.Format() - 1: false, feature.ListGaps.Format(): true} {
 		e := newEditedList(t, datatype.DefaultLimits)
 		e.format = format
 		e.fill(t, 19200)

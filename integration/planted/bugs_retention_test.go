@@ -57,6 +57,6 @@ var retentionBugs = []bug{
 		{"raftfsm/cmd_revoke_person.go", `>= revocationsMax {`, `>= revocationsMax || planted && slices.ContainsFunc(cluster.PersonRevocations, hasExpired) {`},
 	}},
 	{"retention/removedkeys", "a clock that is ahead lets removed nodes return", "raftfsm TestP3ClockJumpGivesNoAccessBack", "", []edit{
-		{"raftfsm/cmd_node_enrolment.go", `OlderDisks.EnabledAt(t.Format()) {`, `OlderDisks.EnabledAt(t.Format()) && !planted {`},
+		{"raftfsm/cmd_node_enrolment.go", `RemovedKeys.EnabledAt(t.Format()) {`, `RemovedKeys.EnabledAt(t.Format()) && !planted {`},
 	}},
 }

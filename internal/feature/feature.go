@@ -20,7 +20,7 @@ func (f Feature) Format() uint64 { return uint64(f) }
 
 // Format version 2.
 const (
-	Failover                Feature = 2 // Groups have a GroupRecord, the state of automatic failover, and nodes register with a boot id.
+	Failover                Feature = 2 // Groups have a GroupRecord, the state of automatic failover, nodes register with a boot id, and writes can wait for replicas.
 	Functions               Feature = 2 // Nodes run Redis functions.
 	Imports                 Feature = 2 // Nodes read the rows that record imports.
 	NamespaceRestore        Feature = 2 // Nodes can replace a namespace's data atomically.
@@ -78,6 +78,8 @@ const (
 	Zones               Feature = 5 // Data nodes and metadata nodes register their zones.
 	Lineage             Feature = 5 // The metadata lists its segments.
 	OlderDisks          Feature = 5 // A group records elections among restarted members, and stops when one of them has lost committed entries.
+	RetentionClock      Feature = 5 // A node stores the clock by which it discards retained data.
+	RemovedKeys         Feature = 5 // The metadata retains the newest keys of removed nodes, whatever the clock shows.
 	PersonRecords       Feature = 5 // The metadata records sessions, the origins of tokens, and how sign-in rules check addresses.
 	AbsentCommandRules  Feature = 5 // A token's rules may name commands that Atoll lacks. Earlier nodes can't parse them, and would deny the token everything.
 	PastNames           Feature = 5 // The metadata stores the past names of namespaces, and a restore reads its source by id.

@@ -22,7 +22,7 @@ func (c *Controller) Run(ctx context.Context) {
 	if c.config.Dir != "" {
 		stored := retention.Open(c.config.Machine, c.config.Dir, time.Now, c.log)
 		c.retention = stored.Clock
-		formatAllows := func() bool { return feature.OlderDisks.EnabledAt(c.node.State().Format()) }
+		formatAllows := func() bool { return feature.RetentionClock.EnabledAt(c.node.State().Format()) }
 		wg.Go(func() { stored.Run(ctx, formatAllows) })
 	}
 	wg.Go(func() { c.runFormatUpgrade(ctx) })

@@ -100,7 +100,7 @@ func TestSlowWriteDoesNotHoldUpShutdown(t *testing.T) {
 	n.expect("FT.SEARCH i * NOCONTENT", "1 a")
 }
 
-// Backfills add a key to one index at a time, but before PendingFormat its expiry removes it from all of them at once, and has no
+// Backfills add a key to one index at a time, but before feature.PendingIndexUpdates its expiry removes it from all of them at once, and has no
 // memory account.
 func TestExpiryOfKeyInManyIndexesIsBounded(t *testing.T) {
 	t.Parallel()

@@ -41,7 +41,7 @@ func newIndex(id uint64, def *schema.Index, aliases []string) (ix *Index, err er
 	if !analysis.IsLanguage(def.Language) {
 		return nil, search.Errorf("Invalid language: Atoll doesn't know '%.100s'", def.Language)
 	}
-	if option := optionSinceFormat5(def); def.Legacy && option != "" {
+	if option := nonLegacyOption(def); def.Legacy && option != "" {
 		return nil, search.NeedsUpgrade(option)
 	}
 	for _, f := range def.Fields {
@@ -60,8 +60,8 @@ func newIndex(id uint64, def *schema.Index, aliases []string) (ix *Index, err er
 	return ix, err
 }
 
-// optionSinceFormat5 returns an option of the definition that a legacy index can't have, or "".
-func optionSinceFormat5(def *schema.Index) string {
+// nonLegacyOption returns an option of the definition that a legacy index can't have, or "".
+func nonLegacyOption(def *schema.Index) string {
 	switch {
 	case !analysis.HasStemmer(def.Language):
 		return "LANGUAGE " + def.Language
