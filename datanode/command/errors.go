@@ -4,8 +4,8 @@ import (
 	"errors"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/internal/region/standby"
+	"github.com/atolldb/atoll/datanode/internal/replica"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/cluster/placement"
 )
@@ -68,7 +68,7 @@ var failures = []struct {
 	err  error
 	text Error
 }{
-	{job.ErrRolledBack, errRolledBack}, // It comes wrapped together with ErrLoading.
+	{replica.ErrRolledBack, errRolledBack}, // It comes wrapped together with ErrLoading.
 	{ErrLoading, errLoading},
 	{store.ErrNotPrimary, errPrimaryChanging}, // Only a node that its view names as the primary tries to commit.
 	{store.ErrQuiesced, errPrimaryChanging},

@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/internal/limit/job"
 	"github.com/atolldb/atoll/datanode/internal/recovery/generation"
 	"github.com/atolldb/atoll/datanode/internal/recovery/save"
 	"github.com/atolldb/atoll/datanode/internal/region/standby"
+	"github.com/atolldb/atoll/datanode/internal/replica"
 	"github.com/atolldb/atoll/datanode/internal/replica/readbarrier"
 	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
@@ -120,7 +120,7 @@ type Status struct {
 // NewMember returns a Member. Call Open and then Run to start it.
 func NewMember(c Config) *Member {
 	m := &Member{cfg: c, disk: generation.Dir{FS: c.FS, Root: c.Dir}, starting: "this node's role in its group is not known yet"}
-	m.rolledBack = job.ErrRolledBack.Error()
+	m.rolledBack = replica.ErrRolledBack.Error()
 	began := time.Now()
 	// The clock starts at 1, because 0 means "never".
 	m.votes.disk = m.disk
@@ -165,14 +165,14 @@ func (m *Member) BlockedReason() *string {
 	return why
 }
 
-// BlockedError is BlockedReason as an error. It is job.ErrRolledBack if the node is a primary whose disk may be an older copy.
+// BlockedError is BlockedReason as an error. It is replica.ErrRolledBack if the node is a primary whose disk may be an older copy.
 func (m *Member) BlockedError() error {
 	why := m.BlockedReason()
 	switch why {
 	case nil:
 		return nil
 	case &m.rolledBack:
-		return job.ErrRolledBack
+		return replica.ErrRolledBack
 	default:
 		return errors.New(*why)
 	}

@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// layer is a group of packages, or a released package, with the folders of this module that it may import. A trailing "/..."
+// layer is a subject (a folder directly below an internal folder), or a released package, with the folders of this module that it may import. A trailing "/..."
 // includes subfolders.
 type layer struct {
 	folder string
 	may    []string
 }
 
-// layers lists the groups and the released packages from the bottom up. A layer may only import layers that come before it, so no
+// layers lists the subjects and the released packages from the bottom up. A layer may only import layers that come before it, so no
 // two import each other. Of those, it may import the ones that its row names, and any in the top-level internal folder. The packages
 // of one layer may import each other. A package that belongs to no layer is a violation.
 var layers = []layer{
@@ -122,7 +122,7 @@ var layers = []layer{
 		"datanode/backup", "datanode/internal/search/...",
 	}},
 
-	// Commands. Nothing above datanode/command in this table knows a session or the executor.
+	// Commands. No row before that of datanode/command knows a session or the executor.
 	{"datanode/command/family/...", []string{ // It has no access to other tenants.
 		"datanode/internal/limit/...", "datanode/internal/value/...", "datanode/store", "datanode/internal/timeseries/...",
 		"datanode/datatype",
@@ -273,9 +273,9 @@ func testMay(folder string) []string {
 	return shared
 }
 
-// checkGroups requires that a folder directly below an internal folder has a package comment of its own, which says what
+// checkSubjects requires that a folder directly below an internal folder has a package comment of its own, which says what
 // belongs in it.
-func checkGroups(t *tree) (bad []string) {
+func checkSubjects(t *tree) (bad []string) {
 	described := map[string]bool{}
 	for _, s := range t.sources {
 		if !s.test && s.file.Doc != nil {
@@ -285,7 +285,7 @@ func checkGroups(t *tree) (bad []string) {
 	for _, s := range t.sources {
 		for folder := s.folder; folder != "."; folder = path.Dir(folder) {
 			if path.Base(path.Dir(folder)) == "internal" && !described[folder] {
-				bad = append(bad, folder+": the group has no doc.go")
+				bad = append(bad, folder+": the subject has no doc.go")
 			}
 		}
 	}

@@ -17,7 +17,7 @@ var rules = []struct {
 	check func(*tree) []string
 }{
 	{"import directions", checkImports},
-	{"groups", checkGroups},
+	{"subjects", checkSubjects},
 	{"banned imports", checkBannedImports},
 	{"top-level folders", checkFolders},
 	{"file sizes", checkFileSizes},
@@ -112,8 +112,8 @@ func TestRulesCanFail(t *testing.T) {
 		{"import directions", "rpc/a.go", ours("rpc", "rpc/mtls"), "rpc may not import rpc/mtls"},
 		{"import directions", "metadata/a.go", ours("metadata", "internal/follow"), "metadata may not import internal/follow"},
 
-		{"groups", "internal/base/retry/a.go", file("retry", ""), "internal/base: the group has no doc.go"},
-		{"groups", "internal/base/doc.go", file("base", ""), ""},
+		{"subjects", "internal/base/retry/a.go", file("retry", ""), "internal/base: the subject has no doc.go"},
+		{"subjects", "internal/base/doc.go", file("base", ""), ""},
 
 		{"banned imports", "datanode/store/a.go", imports("store", "github.com/hashicorp/raft"), "never links raft"},
 		{"banned imports", "metadata/watch/a_test.go", imports("watch", "github.com/cockroachdb/pebble/v2"), "never links Pebble"},

@@ -1,3 +1,3 @@
-// Package base groups the small building blocks that know nothing of Atoll: backoff, wake-up signals, fair pools, histograms
-// and units.
+// Package base groups the small building blocks that import nothing else of Atoll: backoff, wake-up signals, fair pools,
+// histograms, units, and the wording of gRPC's errors.
 package base

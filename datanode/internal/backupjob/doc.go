@@ -1,5 +1,6 @@
 // Package backupjob runs a data node's backups. Package backup defines the stored format, and this package decides what
 // is uploaded and when. A backup destination is where backups are stored: a directory or an S3 bucket with a prefix.
+// The package also opens stores without a running node, to roll a backup forward or to verify a directory (OfflineOptions).
 //
 // One node makes the backups of its whole group. The metadata leader renews that assignment every few seconds, and
 // the schedule is part of the view. The Scheduler keeps no state on disk: the storage itself says which backups exist

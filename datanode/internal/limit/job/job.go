@@ -1,5 +1,5 @@
-// Package job runs long operations, such as a save or a restore, in the background and one at a time. It also has the errors
-// with which a node refuses their writes.
+// Package job runs long operations, such as a save or a restore, in the background and one at a time. It also has the error
+// with which a namespace refuses their writes.
 package job
 
 import (

@@ -1,10 +1,5 @@
 package job
 
-import "errors"
-
-// ErrRolledBack is why a primary serves nothing while its log lacks the group's current epoch.
-var ErrRolledBack = errors.New("this node is its group's primary, but its disk may be an older copy: see atoll status")
-
 // Refusal is the error with which a namespace refuses a job's write of one key. The executor returns it, and a restore decides by it
 // whether to continue.
 type Refusal struct {
