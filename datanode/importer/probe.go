@@ -82,12 +82,25 @@ func ListLibraries(ctx context.Context, c *Conn) (map[string]string, error) {
 			return nil, fmt.Errorf("%w this information: %w", ErrUnknown, refusal)
 		}
 	}
+	return parseLibraries(listOf(v)), unlessAbsent(ctx, c, refusal, "FCALL")
+}
+
+// parseLibraries reads the reply to FUNCTION LIST WITHCODE.
+func parseLibraries(reply []any) map[string]string {
 	all := make(map[string]string)
-	for _, library := range listOf(v) {
+	if len(reply) > 0 && reply[0] == "library_name" {
+		// Kvrocks 2.7 repeats library_name, the name, library_code and the code in one flat array. Only the code is a bulk string.
+		for i := 0; i+3 < len(reply); i += 4 {
+			name, _ := reply[i+1].(string)
+			all[name] = string(textOf(reply[i+3]))
+		}
+		return all
+	}
+	for _, library := range reply {
 		fields := fieldsOf(library)
 		all[string(textOf(fields["library_name"]))] = string(textOf(fields["library_code"]))
 	}
-	return all, unlessAbsent(ctx, c, refusal, "FCALL")
+	return all
 }
 
 // ListIndexes returns the names of the server's search indexes. The error is ErrUnknown if the server refuses to list them,
