@@ -201,9 +201,6 @@ func (a *attempt) runFinalPass(ctx context.Context) (done bool, err error) {
 	}
 	var verdict error
 	if a.Check != nil {
-		if err := each(ctx, a.tenants, (*tenant).prepareLibraries); err != nil {
-			return false, err
-		}
 		verdict = a.Check(ctx)
 	}
 	if changed, err := a.pollSourceChanges(ctx); changed || err != nil {

@@ -32,8 +32,6 @@ type tenant struct {
 	marked    time.Time // when the position was last sent to the target
 	counted   int64     // the part of target.Done.Keys that Source.Values includes
 	count     int       // Keys per request. It shrinks after errors, so that a bad connection still makes progress.
-
-	preparedLibraries []string // The names of the libraries that prepareLibraries has loaded.
 }
 
 // scanCount is the most keys that are asked for at once.

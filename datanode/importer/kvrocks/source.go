@@ -33,9 +33,9 @@ type Source struct {
 	// Finish ends the import once the source has had no writes for a second and the targets have caught up. Otherwise
 	// the import keeps following changes.
 	Finish bool
-	// Check, if set, is called when the targets have caught up and have the function libraries, before they become
-	// writable for clients. An error leaves the import unfinished. If the source was written to meanwhile, the result
-	// is ignored and Check is called again later.
+	// Check, if set, is called when the targets have caught up, before they get the function libraries and become writable
+	// for clients. An error leaves the import unfinished. If the source was written to meanwhile, the result is ignored
+	// and Check is called again later.
 	Check func(context.Context) error
 	// Left, if set, is called concurrently for each key that is left out or converted. An error ends the import. These
 	// keys are also counted in the targets' reports.
@@ -58,8 +58,6 @@ const (
 	idleTime        = time.Second            // how long a source must have written nothing to count as stopped
 	// restartsMax is how many times in a row the copy may restart with errLogLost before the import gives up.
 	restartsMax = 3
-	// targetDatabases is the number of databases in a namespace of Atoll.
-	targetDatabases = 16
 )
 
 // lateError means that a target's position changed after it was read, because a delayed request of an earlier importer
@@ -139,29 +137,6 @@ func login(ctx context.Context, c *importer.Conn, namespace string) (refusal err
 
 func (s *Source) newLink(namespace string) scan.Link {
 	return scan.Link{Log: s.Log, Dial: func(ctx context.Context) (*importer.Conn, error) { return s.dialNamespace(ctx, namespace) }}
-}
-
-// Compare compares a namespace with its target, as scan.Source.Compare does. Several goroutines may call it for different namespaces.
-func (s *Source) Compare(ctx context.Context, n Namespace, c *scan.Comparison) error {
-	one := scan.Source{
-		Targets: []*importer.Target{s.Target(n)}, Finish: s.Finish, Log: s.Log, Now: s.Now,
-		Route: func(db int) (target, to int, err error) {
-			if db >= targetDatabases {
-				return 0, 0, fmt.Errorf("the source has a database %d, but a namespace has only %d", db, targetDatabases)
-			}
-			return 0, db, nil
-		},
-		// A scan doesn't retry its first connection, but this source has been reached before.
-		Dial: func(ctx context.Context) (conn *importer.Conn, err error) {
-			link := s.newLink(n.Name)
-			err = link.DoWithRetry(ctx, func(opened *importer.Conn) error {
-				conn = opened
-				return nil
-			})
-			return conn, err
-		},
-	}
-	return one.Compare(ctx, c)
 }
 
 // Status is the progress of an import.

@@ -113,7 +113,7 @@ func (c *Comparison) addDifference(d importer.Difference) {
 	}
 }
 
-// describe says how a key or a library differs, with %s for the namespace's name.
+// describe says how a key differs, with %s for the namespace's name.
 func describe(d verify.Difference) string {
 	switch d.Kind {
 	case verify.Unreadable:

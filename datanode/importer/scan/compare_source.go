@@ -2,13 +2,11 @@ package scan
 
 import (
 	"context"
-	"fmt"
 	"maps"
-	"slices"
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/importer"
-	"github.com/atolldb/atoll/datanode/internal/verify"
+	"github.com/atolldb/atoll/datanode/importer/internal/libraryset"
 )
 
 // Compare compares the source's keys and function libraries with the targets, and changes neither side. It may run beside an import by
@@ -89,7 +87,8 @@ func (s *Source) compareEmptyDatabases(ctx context.Context, c *Comparison, liste
 		if listed[db] || i < 0 || keyspaces[i]["db"+strconv.Itoa(to)] == "" {
 			continue
 		}
-		// The database may have got keys since it was found empty, so it is read if it exists.
+		// The database may have got keys since it was found empty. It is read again if the node's databases were counted, as those
+		// of a Kvrocks are, and it is among them.
 		if err := first.compareDatabase(ctx, c, db, db < first.databaseCount); err != nil {
 			return err
 		}
@@ -116,65 +115,29 @@ func readKeyspaces(ctx context.Context, targets []*importer.Target) (keyspaces [
 
 // compareLibraries compares each target's function libraries with those that an import gives it.
 func (s *Source) compareLibraries(ctx context.Context, c *Comparison) error {
-	var want Extras
+	var want libraryset.Set
 	for _, n := range s.nodes {
-		if err := n.withDB(ctx, 0, func(conn *importer.Conn) error { return want.addLibrariesFrom(ctx, conn) }); err != nil {
+		if err := n.withDB(ctx, 0, func(conn *importer.Conn) error { return want.AddFrom(ctx, conn) }); err != nil {
 			return err
 		}
 	}
-	c.LibrariesSkipped = c.LibrariesSkipped || want.librariesUnlisted
-	for _, l := range slices.Concat(want.notes, want.refused) {
-		if l.As == "" && !s.Finish {
-			l.report(s.Targets[0])
-		}
+	c.LibrariesSkipped = c.LibrariesSkipped || want.Unlisted
+	if !s.Finish {
+		want.ReportLeftOut(s.Targets[0])
 	}
 	for i, t := range s.Targets {
-		var got targetLibraries
+		var differences []importer.Difference
 		err := s.nodes[0].link.DoWithRetry(ctx, func(*importer.Conn) (err error) {
-			got, err = readTargetLibraries(ctx, t)
+			differences, err = want.Compare(ctx, t, s.Finish, s.Log)
 			return err
 		})
 		if err != nil {
-			return fmt.Errorf("read the namespace's functions: %w", err)
-		}
-		differences := slices.DeleteFunc(verify.DiffLibraries(want.libraries, got.byShard), want.explains)
-		if got.importing && !s.Finish && len(differences) > 0 {
-			s.Log.Warn("function libraries are not compared, since the unfinished import copies them when it finishes")
-			continue
+			return err
 		}
 		for _, d := range differences {
-			c.addDifference(importer.Difference{Key: d.Name, Library: true, Namespace: i, What: describe(verify.Difference{Kind: d.Kind})})
+			d.Namespace = i
+			c.addDifference(d)
 		}
 	}
 	return nil
-}
-
-// explains reports whether a correct import of e may have the difference.
-func (e *Extras) explains(d verify.LibraryDifference) bool {
-	switch d.Kind {
-	case verify.KeyMissing:
-		return slices.ContainsFunc(e.refused, func(l Left) bool { return l.Key == d.Name })
-	case verify.KeyExtra:
-		return e.librariesUnlisted
-	}
-	return false
-}
-
-type targetLibraries struct {
-	byShard   []map[string]string
-	importing bool // An unfinished import holds the namespace.
-}
-
-func readTargetLibraries(ctx context.Context, t *importer.Target) (got targetLibraries, err error) {
-	err = importer.ForEachShard(ctx, t.DialReader, func(_ importer.Shard, conn *importer.Conn) error {
-		info, err := ReadInfo(ctx, conn)
-		if err != nil {
-			return err
-		}
-		got.importing = got.importing || info["namespace_importing"] == "1"
-		libraries, err := importer.ListLibraries(ctx, conn)
-		got.byShard = append(got.byShard, libraries)
-		return err
-	})
-	return got, err
 }

@@ -93,6 +93,24 @@ func TestCompareLibrariesOfAllPrimaries(t *testing.T) {
 	}
 }
 
+// Atoll refuses the function FA beside fa, and Kvrocks doesn't.
+func TestCompareFunctionsThatDifferInCase(t *testing.T) {
+	t.Parallel()
+	k := kvrockstest.Start(t, kvrockstest.Options{})
+	k.Do("", []string{"FUNCTION", "LOAD", libraryOf("FA", 1)}, []string{"FUNCTION", "LOAD", libraryOf("fa", 2)})
+	s, _ := finishing(t, dialing(k))
+	s.Targets[0].Refused = func(*importer.Refusal) bool { return true }
+	if err := s.Run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	const want = "function library that conflicts with another library"
+	for _, report := range []importer.Report{importer.ReportOf(s.Targets), expectDifferences(t, s)} {
+		if report.Count(importer.LeftOut) != 1 || report[0].Kind != want || report[0].Names[0] != "fa" {
+			t.Errorf("the report is %v", report)
+		}
+	}
+}
+
 // A Kvrocks without functions has no libraries. One that only hides them may have any, which is reported as by the import.
 func TestCompareUnlistedLibraries(t *testing.T) {
 	t.Parallel()

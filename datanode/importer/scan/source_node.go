@@ -31,7 +31,9 @@ type node struct {
 	isAtoll    bool
 	isKvrocks  bool
 
-	databaseCount int // As of the last call of databases. It is 0 if INFO lists them, or if the server has no numbered databases.
+	// The number of the server's databases, including empty ones, as of the last call of databases. It is 0 if INFO lists the
+	// databases that have keys, or if the server has no numbered databases.
+	databaseCount int
 }
 
 func (s *Source) newNode(dial func(context.Context) (*importer.Conn, error)) *node {

@@ -5,6 +5,9 @@ import (
 	"slices"
 )
 
+// ConflictingLibrary is what reports call a library that is left out, because another has its name or one of its functions.
+const ConflictingLibrary = "function library that conflicts with another library"
+
 // LibraryDifference says how a function library differs: KeyMissing, KeyExtra or ValuesDiffer.
 type LibraryDifference struct {
 	Name string
@@ -17,7 +20,8 @@ func DiffLibraries(want map[string]string, shards []map[string]string) (differen
 	kinds := map[string]Kind{}
 	for _, got := range shards {
 		for name := range want {
-			if _, exists := got[name]; !exists && kinds[name] == "" { // A caller may tolerate this, so it must not hide other code.
+			// A caller may tolerate a missing library, so different code on another shard takes precedence.
+			if _, exists := got[name]; !exists && kinds[name] == "" {
 				kinds[name] = KeyMissing
 			}
 		}
