@@ -14,8 +14,8 @@ import (
 	"github.com/atolldb/atoll/internal/redis/respclient"
 )
 
-// library defines two indexes with most options, and their documents.
-var library = []string{
+// bookIndexes defines two indexes with most options, and their documents.
+var bookIndexes = []string{
 	"FT.CREATE books PREFIX 2 b: c: FILTER @year>0 LANGUAGE german LANGUAGE_FIELD l SCORE 0.5 SCORE_FIELD s PAYLOAD_FIELD p NOHL STOPWORDS 2 der die SCHEMA " +
 		"note TEXT SORTABLE NOINDEX t AS title TEXT WEIGHT 2 SORTABLE body TEXT NOSTEM WITHSUFFIXTRIE tags TAG SEPARATOR ; CASESENSITIVE year NUMERIC SORTABLE at GEO",
 	"FT.CREATE vectors SCHEMA v VECTOR HNSW 8 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2 M 8 w VECTOR FLAT 6 TYPE FLOAT64 DIM 1 DISTANCE_METRIC IP",
@@ -101,7 +101,7 @@ func (m *move) hasIndexes(want ...string) {
 func TestIndexesRoundTrip(t *testing.T) {
 	source, m := newMove(t, Address{}), newMove(t, Address{})
 	source.ask("FT.CREATE books SCHEMA n NUMERIC", "HSET swapped n 1", "SWAPDB 0 3", "FT.CREATE json ON JSON SKIPINITIALSCAN SCHEMA $.t AS t TEXT PHONETIC dm:fr INDEXEMPTY")
-	source.ask(library...)
+	source.ask(bookIndexes...)
 	m.mustImport(source.export())
 	checkLibrary(t, m.query)
 	if got := m.ask("SELECT 3", "FT.SEARCH books *"); !strings.Contains(got, "swapped") {
@@ -218,9 +218,9 @@ func TestAliasOfFasterPrimary(t *testing.T) {
 
 func TestSetIndexes(t *testing.T) {
 	source, m := newMove(t, Address{}), newMove(t, Address{})
-	source.ask(library...)
+	source.ask(bookIndexes...)
 	source.ask("FT.CREATE same SCHEMA year NUMERIC", "FT.ALIASADD new same")
-	m.ask(library[3:]...)
+	m.ask(bookIndexes[3:]...)
 	m.ask("FT.CREATE same SKIPINITIALSCAN SCHEMA year NUMERIC", "FT.ALIASADD old same", "FT.CREATE books SCHEMA t TAG", "FT.CREATE extra SCHEMA t TAG")
 	const tuned = "FT.CREATE tuned INDEXALL ENABLE STOPWORDS 0 SCHEMA t TEXT PHONETIC dm:fr INDEXEMPTY INDEXMISSING " +
 		"a VECTOR FLAT 10 TYPE INT8 DIM 1 DISTANCE_METRIC L2 INITIAL_CAP 5 BLOCK_SIZE 6 b VECTOR HNSW 10 TYPE FLOAT16 DIM 1 DISTANCE_METRIC L2 EF_RUNTIME 7 EPSILON 0.5"
@@ -254,7 +254,7 @@ func startRediSearch(t *testing.T, options ...string) *source {
 func TestFromRediSearch(t *testing.T) {
 	t.Parallel()
 	s := startRediSearch(t)
-	s.do(library...)
+	s.do(bookIndexes...)
 	s.do("FT.CREATE brief TEMPORARY 9999 PREFIX 1 x SCHEMA t TEXT", "FT.CREATE old PREFIX 1 old: SCHEMA t TEXT", "FT.SYNUPDATE old g x y", "HSET old:1 t x")
 	if _, leftOut := indexesAt(t, s.conn); !slices.Contains(leftOut, "old synonyms of a search index") {
 		t.Errorf("a scan would leave out %q", leftOut)
@@ -274,7 +274,7 @@ func checkSameBooks(t *testing.T, s *source, m *move) {
 	t.Helper()
 	theirs, _ := indexesAt(t, s.conn)
 	ours, _ := indexesAt(t, m.dial())
-	if a, b := theirs.find("books").Args(), ours.find("books").Args(); !slices.Equal(a, b) || len(a) < len(strings.Fields(library[0])) {
+	if a, b := theirs.find("books").Args(), ours.find("books").Args(); !slices.Equal(a, b) || len(a) < len(strings.Fields(bookIndexes[0])) {
 		t.Errorf("RediSearch has\n%s\nand Atoll\n%s", a, b)
 	}
 }
@@ -287,7 +287,7 @@ func TestIntoRediSearch(t *testing.T) {
 		fmt.Fprintf(&wide, " f%d TEXT SORTABLE", i)
 	}
 	m.ask("FT.CREATE books SCHEMA n NUMERIC", "SWAPDB 0 1", "FT.CREATE wide SCHEMA"+wide.String(), "HSET last f99 word")
-	m.ask(library...)
+	m.ask(bookIndexes...)
 	if err := os.WriteFile(filepath.Join(dir, "dump.rdb"), []byte(m.export()), 0o600); err != nil {
 		t.Fatal(err)
 	}

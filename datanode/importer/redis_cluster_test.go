@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
@@ -114,6 +115,53 @@ func TestVerifyCluster(t *testing.T) {
 	}
 	if lines := m.differences(); !slices.Equal(lines, want) {
 		t.Errorf("found %q, want %q", lines, want)
+	}
+}
+
+// Which of the primaries' conflicting libraries arrives depends on the kind of import and on timing. Verify accepts each, and reports
+// that the others are left out.
+func TestVerifyClusterWithConflictingLibraries(t *testing.T) {
+	t.Parallel()
+	load := func(name, function string) []string {
+		return []string{"FUNCTION", "LOAD", "#!lua name=" + name + "\nredis.register_function('" + function + "', function() return 1 end)"}
+	}
+	a, b, c1, c2 := load("a", "f"), load("b", "F"), load("c", "c1"), load("c", "c2")
+	low, high := startCluster(t)
+	m := newMove(t, low.addr)
+	m.finishes(2)
+	for s, commands := range map[*source][][]string{low: {a, c1}, high: {b, c2}} {
+		for _, words := range commands {
+			if _, err := s.conn.Do(t.Context(), words...); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	session := m.node.bench.Session(t, commandtest.AWriteSecret)
+	for _, tt := range []struct {
+		loaded             [][]string
+		different, leftOut string
+	}{
+		{[][]string{a, c1}, "", "b c"},
+		{[][]string{b, c2}, "", "a c"},
+		{[][]string{c1}, "a b", "c"},
+		{[][]string{a}, "c", "b"},
+		{[][]string{a, load("c", "c3")}, "c", "b"},
+	} {
+		m.ask("FUNCTION FLUSH")
+		for _, words := range tt.loaded {
+			m.node.bench.Do(t, session, words...)
+		}
+		var different, leftOut []string
+		l := m.live()
+		if _, err := l.Verify(t.Context(), func(d Difference) { different = append(different, d.Key) }); err != nil {
+			t.Fatal(err)
+		}
+		for _, note := range ReportOf(l.Routes.Targets) {
+			leftOut = append(leftOut, note.Names...)
+		}
+		if strings.Join(different, " ") != tt.different || strings.Join(leftOut, " ") != tt.leftOut {
+			t.Errorf("with %q, %q differ and %q are left out, want %q and %q", tt.loaded, different, leftOut, tt.different, tt.leftOut)
+		}
 	}
 }
 

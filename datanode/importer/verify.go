@@ -31,8 +31,9 @@ type Verified struct {
 }
 
 // Verify reads every key from both the source and the namespace, and calls tell for each key that differs in type,
-// value, expiry, field expiries or consumer groups. It compares function libraries too. Verify changes nothing, and may
-// run concurrently with the import.
+// value, expiry, field expiries or consumer groups. It compares function libraries too. Without Finish, it adds the
+// libraries that conflict between a cluster's primaries to the target's report. Verify changes neither side, and may run
+// concurrently with the import.
 func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, error) {
 	c := comparison{Live: l, ctx: ctx, seed: maphash.MakeSeed(), tell: tell}
 	defer c.close()
@@ -127,7 +128,8 @@ func (c *comparison) connectPrimaries() (keys map[int]int64, err error) {
 	return keys, nil
 }
 
-// keysBySource returns, for each of c.sources, the keys that it serves. The first also gets those of unassigned slots, and refuses them.
+// keysBySource returns, for each of c.sources, the keys that it serves.
+// Keys of unassigned slots go to the first primary, whose error ends the comparison.
 func (c *comparison) keysBySource(keys []string) [][]string {
 	own := make([][]string, len(c.sources))
 	for _, key := range keys {
@@ -221,34 +223,6 @@ func describe(d verify.Difference) string {
 	return differsValue
 }
 
-// compareLibraries expects the libraries of all primaries. Of several with one name, it expects the first.
-func (c *comparison) compareLibraries() error {
-	want := make(map[string]string)
-	for _, source := range slices.Backward(c.sources) {
-		libraries, err := ListLibraries(c.ctx, source.conn)
-		if errors.Is(err, ErrUnknown) {
-			c.sum.LibrariesSkipped = true
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("read the source's functions: %w", err)
-		}
-		maps.Copy(want, libraries)
-	}
-	var got []map[string]string
-	for _, target := range c.targets {
-		libraries, err := ListLibraries(c.ctx, target.conn)
-		if err != nil {
-			return fmt.Errorf("read the namespace's functions: %w", err)
-		}
-		got = append(got, libraries)
-	}
-	for _, d := range verify.DiffLibraries(want, got) {
-		c.reportDifference(d.Name, describe(verify.Difference{Kind: d.Kind}), true)
-	}
-	return nil
-}
-
 // compareDatabases compares the databases of one namespace that have keys on either side. It compares database 0 of a cluster in any
 // case, since the primaries may hide their counts.
 func (c *comparison) compareDatabases(atSource map[int]int64) error {
@@ -280,7 +254,7 @@ func (c *comparison) compareDatabase(from, to int, sourceKeys int64) error {
 			return fmt.Errorf("select database %d of the namespace: %w", to, err)
 		}
 	}
-	if c.clustered && from > 0 && sourceKeys == 0 { // Most clusters refuse to select it.
+	if c.clustered && from > 0 && sourceKeys == 0 { // Most clusters refuse SELECT for databases other than 0.
 		return c.compareSelected(true)
 	}
 	err := c.selectSourceDB(from)

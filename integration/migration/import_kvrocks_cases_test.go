@@ -224,3 +224,17 @@ func TestScanRedisCluster(t *testing.T) {
 	server.CreateNamespace("other")
 	startImport(t, server, "redis://"+nodes[0].Options().Addr, "--scan", "--into", "other", "--finish").expect(0, "not carried over: they differ between the cluster's primaries")
 }
+
+// If two primaries have libraries with the same function, --verify accepts that the import leaves one out.
+func TestScanClusterWithConflictingLibraries(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	nodes, server := startRedisCluster(t), cluster.StartServer(t)
+	cluster.Must(t, nodes[0].FunctionLoad(t.Context(), importedLibrary).Err())
+	cluster.Must(t, nodes[1].FunctionLoad(t.Context(), strings.Replace(importedLibrary, "name=lib", "name=other", 1)).Err())
+	server.CreateNamespace("acme")
+	start := importStarter(t, server, "redis://"+nodes[1].Options().Addr, "--into", "acme", "--verify")
+	const line = `Left out: function library that conflicts with another library: 1 ("other")`
+	start("--scan", "--finish").expect(5, " 0 differ", line, "the namespaces take writes")
+	start().expect(5, " 0 differ", line)
+}

@@ -22,6 +22,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/scan"
 	"github.com/atolldb/atoll/internal/base/units"
 	"github.com/atolldb/atoll/internal/follow"
 )
@@ -243,23 +244,21 @@ func verifyImport(ctx context.Context, p *cli.Program, l *importer.Live, names [
 	if done, err := verifyKvrocks(ctx, p, l, names); done {
 		return err
 	}
-	var lines []string
+	var c scan.Comparison
 	stop := p.LogProgress(ctx, func() cli.Progress { return liveProgress(l.Status()) })
 	v, err := l.Verify(ctx, func(d importer.Difference) {
-		if len(lines) < differencesShown {
-			lines = append(lines, differenceLine(d, names[d.Namespace]))
+		if len(c.First) < differencesShown {
+			c.First = append(c.First, d)
 		}
 	})
 	stop()
-	for _, line := range lines {
-		fmt.Fprintln(p.Stdout, line)
-	}
+	c.Verified = v
 	if err != nil {
+		printDifferences(p, &c, routedBy(l, names))
 		return err
 	}
-	fmt.Fprintf(p.Stdout, "%d keys are compared, %d differ.\n", v.Keys, v.Different)
-	if v.Different > 0 {
-		return errors.New("the source and the namespaces differ")
+	if err := printComparison(p, &c, routedBy(l, names), l.Finish); err != nil {
+		return err
 	}
 	if v.LibrariesSkipped {
 		return fmt.Errorf("%w: function libraries were not compared, since the source has renamed FUNCTION or its user lacks the ACL permission +function|list", cli.ErrIncomplete)

@@ -54,7 +54,7 @@ func (k *kvrocksRun) verify(ctx context.Context, ignoreLeft bool) error {
 		}
 	}
 	verdict := printComparison(k.Program, &sum, namespaces, k.flags.finish)
-	if errors.Is(verdict, cli.ErrIncomplete) && errors.Join(faults...) != nil { // Its exit code would hide the failure.
+	if errors.Is(verdict, cli.ErrIncomplete) && errors.Join(faults...) != nil { // Exit code 5 would hide that a namespace couldn't be compared.
 		verdict = nil
 	}
 	return errors.Join(append(faults, verdict)...)
@@ -97,18 +97,26 @@ func verifyKvrocks(ctx context.Context, p *cli.Program, l *importer.Live, names 
 	if err := scanSource(l).Compare(ctx, &c); err != nil {
 		return true, err
 	}
-	var namespaces []imported
+	return true, printComparison(p, &c, routedBy(l, names), l.Finish)
+}
+
+// routedBy pairs the targets of l.Routes with the names of their namespaces.
+func routedBy(l *importer.Live, names []string) (namespaces []imported) {
 	for i, name := range names {
 		namespaces = append(namespaces, imported{name, l.Routes.Targets[i : i+1]})
 	}
-	return true, printComparison(p, &c, namespaces, l.Finish)
+	return namespaces
+}
+
+func printDifferences(p *cli.Program, c *scan.Comparison, namespaces []imported) {
+	for _, d := range c.First[:min(len(c.First), differencesShown)] {
+		fmt.Fprintln(p.Stdout, differenceLine(d, namespaces[d.Namespace].name))
+	}
 }
 
 // printComparison also prints the function libraries that an import leaves out, unless an import is finishing and reports them itself.
 func printComparison(p *cli.Program, c *scan.Comparison, namespaces []imported, finishing bool) error {
-	for _, d := range c.First[:min(len(c.First), differencesShown)] {
-		fmt.Fprintln(p.Stdout, differenceLine(d, namespaces[d.Namespace].name))
-	}
+	printDifferences(p, c, namespaces)
 	var report importer.Report
 	if !finishing {
 		report = printReport(p, namespaces)

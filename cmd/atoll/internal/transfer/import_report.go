@@ -26,10 +26,7 @@ func importedBy(l *importer.Live, names []string) (namespaces []imported) {
 	if len(names) == 1 {
 		return []imported{{names[0], l.Targets()}}
 	}
-	for i, name := range names {
-		namespaces = append(namespaces, imported{name, l.Routes.Targets[i : i+1]})
-	}
-	return namespaces
+	return routedBy(l, names)
 }
 
 // finishImport prints how many values an import has written and how it has ended. It returns the command's result.
