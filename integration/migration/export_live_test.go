@@ -219,6 +219,7 @@ func (c *exportCase) displaced() {
 func (c *exportCase) differing() {
 	mustDo(c.T, c.source, "MSET b 1 c 1")
 	c.follow().kill()
+	c.export("--verify").expect(0, " 0 differ", "functions and search indexes are not compared")
 	mustDo(c.T, c.target, "SET a 2", "DEL b", "EXPIRE c 100000", "SET d 1")
 	c.export("--finish", "--verify").expect(1, "4 differ", "different value", "is missing", "different expiry", "namespace doesn't", "accepts writes again")
 	mustDo(c.T, c.source, "SET e 1")

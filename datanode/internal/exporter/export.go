@@ -173,7 +173,8 @@ func (e *Export) verify(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if found == ownExport { // It hasn't copied the definitions yet.
+		if found == ownExport {
+			e.Log.Warn("functions and search indexes are not compared, because the export only copies them with --finish")
 			keys, err = t.readLedgers(ctx, allEntries)
 			return err
 		}
