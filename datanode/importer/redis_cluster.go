@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -235,31 +234,13 @@ func (l *Live) endClusterImport(ctx context.Context, slots string, targets []*Ta
 	if err := l.reportDivergedIndexes(ctx, targets); err != nil {
 		return err
 	}
+	if err := l.reportDivergedLibraries(ctx, targets); err != nil {
+		return err
+	}
 	if err := spreadLibraries(ctx, targets[0]); err != nil {
 		return fmt.Errorf("give all shards the same functions: %w", err)
 	}
 	return endAll(ctx, targets)
-}
-
-// spreadLibraries gives each shard the function libraries of the others. They differ if those of the source's primaries do.
-func spreadLibraries(ctx context.Context, t *Target) error {
-	if len(t.writers) == 1 {
-		return nil
-	}
-	all, byShard := map[string]string{}, map[hashslot.Range]map[string]string{}
-	err := ForEachShard(ctx, t.Dial, func(s Shard, c *Conn) (err error) {
-		byShard[s.Slots], err = ListLibraries(ctx, c)
-		maps.Copy(all, byShard[s.Slots])
-		return err
-	})
-	for _, w := range t.writers {
-		for name, code := range all {
-			if err == nil && byShard[w.Slots][name] != code {
-				err = w.apply(ctx, w.given.mark, false, Command{Args: [][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), []byte(code)}})
-			}
-		}
-	}
-	return err
 }
 
 // primaryOf returns the address of the primary that now has a shard's slots. It asks the known primaries if the given node is down.

@@ -72,13 +72,18 @@ func (c *comparison) readSourceLibraries() (libraryVersions, error) {
 		if err != nil {
 			return nil, err
 		}
-		for name, code := range libraries {
-			if !slices.Contains(versions[name], code) {
-				versions[name] = append(versions[name], code)
-			}
-		}
+		versions.add(libraries)
 	}
 	return versions, nil
+}
+
+// add adds the libraries of one primary.
+func (v libraryVersions) add(libraries map[string]string) {
+	for name, code := range libraries {
+		if !slices.Contains(v[name], code) {
+			v[name] = append(v[name], code)
+		}
+	}
 }
 
 // displaced reports whether each shard that lacks a library has another of the source's libraries with one of its functions.

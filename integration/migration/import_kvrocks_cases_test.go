@@ -225,6 +225,20 @@ func TestScanRedisCluster(t *testing.T) {
 	startImport(t, server, "redis://"+nodes[0].Options().Addr, "--scan", "--into", "other", "--finish").expect(0, "not carried over: they differ between the cluster's primaries")
 }
 
+// If two primaries have different code under one library's name, only one arrives by replication, and the import says so.
+func TestImportClusterWithConflictingLibraries(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	nodes, server := startRedisCluster(t), cluster.StartServer(t)
+	cluster.Must(t, nodes[0].FunctionLoad(t.Context(), importedLibrary).Err())
+	cluster.Must(t, nodes[1].FunctionLoad(t.Context(), importedLibrary+"\n-- changed").Err())
+	server.CreateNamespace("acme")
+	start := importStarter(t, server, "redis://"+nodes[0].Options().Addr, "--into", "acme", "--finish")
+	start().expect(5, `Left out: function library that conflicts with another library: 1 ("lib")`, "the namespaces take writes")
+	cluster.Must(t, nodes[1].FunctionLoadReplace(t.Context(), importedLibrary).Err())
+	start("--replace").expect(0, "Nothing is missing")
+}
+
 // If two primaries have libraries with the same function, --verify accepts that the import leaves one out.
 func TestScanClusterWithConflictingLibraries(t *testing.T) {
 	sizetest.LongOnly(t)
