@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"strings"
 	"testing"
@@ -77,7 +78,7 @@ func TestIndexThatOnePrimaryDrops(t *testing.T) {
 			words := commandOf(line).Args
 			err = cmp.Or(err, f.handleCommand(ctx, nameOf(words), 0, words))
 		}
-		cluster := Live{sourceShards: []*Live{shard}}
+		cluster := Live{Log: slog.New(slog.DiscardHandler), sourceShards: []*Live{shard}}
 		if err := cmp.Or(err, cluster.endClusterImport(ctx, "0-16383", shard.Targets())); err != nil {
 			t.Fatal(err)
 		}
@@ -137,7 +138,7 @@ func TestPrimariesDivergeAfterFirstCopy(t *testing.T) {
 			}
 			replay(copied)
 			f.Shard = true
-			var cluster Live
+			cluster := Live{Log: slog.New(slog.DiscardHandler)}
 			for _, changes := range []string{tt.first, tt.second} {
 				f.Source = scriptedPrimary(t, strings.Split(copied+","+changes, ","), tt.denied)
 				cluster.sourceShards = append(cluster.sourceShards, &Live{Source: f.Source})

@@ -17,7 +17,7 @@ func (l *Live) reportDivergedLibraries(ctx context.Context, targets []*Target) e
 	versions := libraryVersions{}
 	for _, s := range l.sourceShards {
 		libraries, err := listLibrariesAt(ctx, &s.Source)
-		if errors.Is(err, ErrUnknown) {
+		if errors.Is(err, ErrUnknown) || Refused(err) {
 			l.Log.Warn("can't check that the primaries have the same function libraries", "primary", s.Source.Host, "err", err)
 			continue
 		}

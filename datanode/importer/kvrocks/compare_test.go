@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -148,12 +149,13 @@ func TestLibrariesWithSameFunction(t *testing.T) {
 func TestLibrariesOfKvrocks27(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, kvrockstest.Options{})
-	reply := "*8\r\n"
+	var reply strings.Builder
+	reply.WriteString("*8\r\n")
 	for _, name := range []string{"f", "g"} {
 		code := libraryOf(name, name)
-		reply += fmt.Sprintf("+library_name\r\n+%s\r\n+library_code\r\n$%d\r\n%s\r\n", name, len(code), code)
+		fmt.Fprintf(&reply, "+library_name\r\n+%s\r\n+library_code\r\n$%d\r\n%s\r\n", name, len(code), code)
 	}
-	w.listLibraries(reply)
+	w.listLibraries(reply.String())
 	w.runToEnd()
 	w.expectReplies("FCALL f 0", "7", "FCALL g 0", "7", "FUNCTION DELETE g", "OK")
 	w.expectComparison("g")
