@@ -78,7 +78,7 @@ func (f *FSM) ApplyInTerm(index, term uint64, data []byte) (Outcome, error) {
 	if isAudited(proposal.Command, t) {
 		next.audits = t.appendAuditRecord(state.audits, &proposal)
 	}
-	if t.narrowsAccess() { // This comes first, so that whoever sees the new state also finds it in Feed.NarrowedAccess.
+	if t.narrowsAccess() { // This comes first, so that a reader of the new state also finds it in Feed.NarrowedAccess.
 		f.feed.noteNarrowing(index)
 	}
 	next.revision = index

@@ -15,7 +15,9 @@ import (
 type ScriptCost struct{ Commands, InBytes, OutBytes uint64 }
 
 func (c *ScriptCost) add(more ScriptCost) {
-	c.Commands, c.InBytes, c.OutBytes = c.Commands+more.Commands, c.InBytes+more.InBytes, c.OutBytes+more.OutBytes
+	c.Commands += more.Commands
+	c.InBytes += more.InBytes
+	c.OutBytes += more.OutBytes
 }
 
 // chargeScript charges the cost of the commands that the current script has called. reply is the size of the script's
