@@ -101,8 +101,8 @@ func TestDataIsNewerThanTheState(t *testing.T) {
 		n2.report.Written = &atollpb.Position{HistoryId: "later", Epoch: g.Epoch + 2, Index: 20}
 		n2.report.State = atollpb.NodeState_NODE_STATE_SYNCING
 		n2.reports(p)
-		refused(ask(g.Epoch+1), "atoll group promote 1 n2 --accept-loss")
-		refused(ask(g.Epoch), "atoll group promote 1 n2 --accept-loss") // n1 was down while n2 was the primary, so its data matches the metadata
+		refused(ask(g.Epoch+1), "atoll group set-primary 1 n2 --accept-loss")
+		refused(ask(g.Epoch), "atoll group set-primary 1 n2 --accept-loss") // n1 was down while n2 was the primary, so its data matches the metadata
 		if _, err := changePrimary(p, "n2", false); err == nil {
 			t.Error("it becomes primary without a word about loss")
 		}

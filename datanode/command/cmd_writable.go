@@ -118,7 +118,7 @@ func (c *Ctx) probeWritable(from ForwardOrigin, g *atollpb.Group, self string) {
 		return
 	}
 	c.Out.Error(fmt.Sprintf("READONLY the primary %q can't be reached from this replica: start it, or promote this node and lose the writes that it hasn't received: "+
-		"atoll group promote %d %s --accept-loss", g.GetPrimary(), g.GetId(), self))
+		"atoll group set-primary %d %s --accept-loss", g.GetPrimary(), g.GetId(), self))
 }
 
 // answerWritableProbe is the primary's side of a WRITABLE command that a client has sent to a replica.

@@ -186,7 +186,7 @@ func TestNamespaceCommands(t *testing.T) {
 		{"NAMESPACE DEL __namespace", "-ERR forbidden to delete the default namespace\r\n"},
 		{"NAMESPACE ADD x", "-ERR wrong number of arguments for 'namespace|add' command\r\n"},
 		{"NAMESPACE FOO", "-ERR unknown subcommand 'FOO'. Try NAMESPACE HELP.\r\n"},
-		{"REPLICAOF NO ONE", "-ERR REPLICAOF NO ONE is not supported: change the primary with `atoll group promote`\r\n"},
+		{"REPLICAOF NO ONE", "-ERR REPLICAOF NO ONE is not supported: change the primary with `atoll group set-primary`\r\n"},
 		{"REPLICAOF 127.0.0.1 1", "-ERR 127.0.0.1:1 is not the client address of a registered node: to copy and follow a Redis or Kvrocks, use `atoll import`; to add a replica, start `atoll data --join`\r\n"},
 		{"SLAVEOF 127.0.0.1 6379", "-ERR this node can't be its own replica\r\n"},
 	})

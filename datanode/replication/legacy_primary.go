@@ -46,7 +46,7 @@ func (n legacyNote) encodeWithChecksum() ([]byte, error) {
 // reasonNewerData returns the status of a node whose data is newer than the restored metadata, and which can't tell whether
 // another node has still newer data.
 func reasonNewerData(group uint32) string {
-	return fmt.Sprintf("the metadata was restored from a backup that is older than this data: promote the node that has the newest data (atoll group promote %d NODE --accept-loss)", group)
+	return fmt.Sprintf("the metadata was restored from a backup that is older than this data: promote the node that has the newest data (atoll group set-primary %d NODE --accept-loss)", group)
 }
 
 // legacyLead makes this node the primary of the current epoch, or takes one step towards that. It is for legacy groups,

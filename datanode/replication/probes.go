@@ -106,7 +106,7 @@ func (s ProbeState) SafeToStop() error {
 	case others < s.record.MinInSync:
 		return fmt.Errorf("without this node, the number of in-sync members would be %d, and min-insync is %d", others, s.record.MinInSync)
 	case s.Primary && (s.record.Failover == group.Off || successors == 0):
-		return errors.New("this node is the primary, and no other node would take over automatically: see atoll group promote")
+		return errors.New("this node is the primary, and no other node would take over automatically: see atoll group set-primary")
 	case primaryStopping && successors == 0:
 		return errors.New("the primary is about to stop, and this node may be needed to replace it")
 	}

@@ -67,7 +67,7 @@ func rollBackReplicas(r *run) func() {
 	r.awaitProblem("newer_data")
 	allowWrites() // It waits for the nodes, which have then applied the halt too.
 	return func() {
-		_, _, err := home.Meta.CLI("group", "promote", fmt.Sprint(max(home.ID, 1)), witness, "--accept-loss")
+		_, _, err := home.Meta.CLI("group", "set-primary", fmt.Sprint(max(home.ID, 1)), witness, "--accept-loss")
 		cluster.Must(r.t, err)
 	}
 }

@@ -54,7 +54,7 @@ func TestHTTPPlacementForms(t *testing.T) {
 	split := dryRun("/namespaces/acme/split", "shards", "4", "groups", "2").Want(http.StatusOK, "12288–16383")
 	switchover := dryRun("/groups/1/promote").Want(http.StatusOK, replica+" would replace")
 	switchover.Submit("accept_loss", "true").Want(http.StatusUnprocessableEntity, "Type group 1")
-	out, warning, err := g.Meta.CLI("group", "promote", "1", "--dry-run", "--accept-loss", "--insist")
+	out, warning, err := g.Meta.CLI("group", "set-primary", "1", "--dry-run", "--accept-loss", "--insist")
 	if err != nil || !strings.Contains(warning, "may be lost") || !strings.HasSuffix(out, replica+"\n") {
 		t.Errorf("the dry run printed %q and %q: %v", out, warning, err)
 	}

@@ -140,7 +140,7 @@ func TestCompose(t *testing.T) {
 
 	// HAProxy doesn't know data-4, so while that is the primary, clients go to the other nodes.
 	c.until("data-4 leads", func() error {
-		_, err := c.tryAtoll("group", "promote", "data-4")
+		_, err := c.tryAtoll("group", "set-primary", "data-4")
 		return err
 	})
 	c.until("HAProxy knows no primary", func() error {

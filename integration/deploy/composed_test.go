@@ -210,7 +210,7 @@ func (c *composed) makeLead(service string) {
 			_, err := c.tryAtoll("meta", "transfer", service)
 			return err
 		}
-		if _, err := c.tryAtoll("group", "promote", service); err != nil && !strings.Contains(err.Error(), "is the primary already") {
+		if _, err := c.tryAtoll("group", "set-primary", service); err != nil && !strings.Contains(err.Error(), "is the primary already") {
 			return err
 		}
 		return nil

@@ -39,11 +39,11 @@ func TestForcedFailoverBesideASilentReplica(t *testing.T) {
 
 		refusal := regexp.MustCompile(`node "` + g.IDs[1] + `" is not reporting.*last report, \d.* ago.*replicated and durable writes are at stake.*--insist`)
 		for _, args := range [][]string{{"--accept-loss"}, {"--accept-loss", g.IDs[2]}} {
-			if _, stderr, err := meta.CLI(append([]string{"group", "promote"}, args...)...); err == nil || !refusal.MatchString(stderr) {
-				t.Fatalf("group promote %v of the worse replica: %v, %s", args, err, stderr)
+			if _, stderr, err := meta.CLI(append([]string{"group", "set-primary"}, args...)...); err == nil || !refusal.MatchString(stderr) {
+				t.Fatalf("group set-primary %v of the worse replica: %v, %s", args, err, stderr)
 			}
 		}
-		meta.RequireExit("group promote "+g.IDs[2]+" --accept-loss --insist", 0, "")
+		meta.RequireExit("group set-primary "+g.IDs[2]+" --accept-loss --insist", 0, "")
 		forced := g.IDs[0] + ` +` + g.IDs[2] + ` +- +- +- +unknown +forced: `
 		meta.AwaitOutput(forced, "group", "status")
 		meta.Stop()

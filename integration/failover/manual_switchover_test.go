@@ -77,7 +77,7 @@ func TestSwitchoverWithoutThePrimary(t *testing.T) {
 			n, err := g.Meta.Admin().Node(t.Context(), g.IDs[0])
 			return err == nil && !n.Live
 		})
-		if _, stderr, err := g.Meta.CLI("group", "promote", g.IDs[1]); err == nil || !strings.Contains(stderr, g.IDs[0]) {
+		if _, stderr, err := g.Meta.CLI("group", "set-primary", g.IDs[1]); err == nil || !strings.Contains(stderr, g.IDs[0]) {
 			t.Fatalf("a switchover beside a silent primary: %v, %s", err, stderr)
 		}
 		g.Meta.ForceFailover(g.IDs[1])
@@ -90,7 +90,7 @@ func TestSwitchoverWithoutThePrimary(t *testing.T) {
 	})
 }
 
-// TestSwitchoverAfterPrimaryExits runs with failover off. `atoll group promote` replaces a primary whose process has
+// TestSwitchoverAfterPrimaryExits runs with failover off. `atoll group set-primary` replaces a primary whose process has
 // exited, and loses no replicated write.
 func TestSwitchoverAfterPrimaryExits(t *testing.T) {
 	sizetest.LongOnly(t)
@@ -104,7 +104,7 @@ func TestSwitchoverAfterPrimaryExits(t *testing.T) {
 		nodes[0].RequireReplies(token, "SET k v", "OK")
 		nodes[0].Kill()
 		g.Await("noticing the kill", func(s adminapi.GroupStatus) bool { return s.Stuck != "" })
-		meta.MustCLI("group", "promote")
+		meta.MustCLI("group", "set-primary")
 		for _, n := range nodes[1:] {
 			n.RequireReplies(token, "GETSET k v", "v") // A write, so the primary answers.
 		}

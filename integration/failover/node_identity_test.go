@@ -213,8 +213,8 @@ func TestReplicaOf(t *testing.T) {
 			{replica, server.RESPAddr, "OK Already connected to specified master"},
 			{replica, replica.RESPAddr, "ERR this node can't be its own replica"},
 			{replica, "127.0.0.1:1", "ERR 127.0.0.1:1 is not the client address of a registered node: to copy and follow a Redis or Kvrocks, use `atoll import`; to add a replica, start `atoll data --join`"},
-			{replica, "NO ONE", "ERR REPLICAOF NO ONE is not supported: change the primary with `atoll group promote`"},
-			{server, replica.RESPAddr, "ERR node beta is not a primary: change the primary with `atoll group promote`"},
+			{replica, "NO ONE", "ERR REPLICAOF NO ONE is not supported: change the primary with `atoll group set-primary`"},
+			{server, replica.RESPAddr, "ERR node beta is not a primary: change the primary with `atoll group set-primary`"},
 		} {
 			for _, name := range []string{"REPLICAOF ", "SLAVEOF "} {
 				command := name + strings.Replace(c.target, ":", " ", 1)

@@ -95,12 +95,12 @@ func TestReplaceDataOfAServer(t *testing.T) {
 		server.RequireReplies(token, "SET k v", "OK")
 		replica.AwaitReply(token, "GET k", "v")
 		server.Stop()
-		if _, stderr, err := replaceData(server); err != nil || !strings.Contains(stderr, "atoll group promote --accept-loss") {
+		if _, stderr, err := replaceData(server); err != nil || !strings.Contains(stderr, "atoll group set-primary --accept-loss") {
 			t.Fatalf("%v, %s", err, stderr)
 		}
 		server.Start()
 		server.RetryUntil("led by another", func(context.Context) error {
-			_, stderr, err := server.CLI("group", "promote", "second", "--accept-loss")
+			_, stderr, err := server.CLI("group", "set-primary", "second", "--accept-loss")
 			// The replica may have taken over when the server stopped.
 			if err != nil && !strings.Contains(stderr, "is the primary already") {
 				return errors.New(stderr)

@@ -63,7 +63,7 @@ var slowPrimaryCases = []struct {
 		_, _, _ = meta.CLI("node", "drain", voterID(primary)) // It may give up before the failover.
 	}},
 	{name: "switchover", fsync: 20 * time.Second, during: func(meta, _ *cluster.Process, replicas []*cluster.Process) {
-		_, _, _ = meta.CLI("group", "promote", voterID(replicas[0])) // The primary can't promise in time.
+		_, _, _ = meta.CLI("group", "set-primary", voterID(replicas[0])) // The primary can't promise in time.
 	}},
 	{
 		name: "returning replica", fsync: 20 * time.Second,

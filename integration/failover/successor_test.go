@@ -44,7 +44,7 @@ var switchoverCauses = map[string]func(meta, primary *cluster.Process){
 	"full disk": func(_, primary *cluster.Process) { primary.Computer.Disk.SetFreeBytes(100 << 20) },
 	"drain":     func(meta, primary *cluster.Process) { _, _, _ = meta.CLI("node", "drain", voterID(primary)) },
 	"shutdown":  func(_, primary *cluster.Process) { primary.Signal(syscall.SIGTERM) },
-	"promote":   func(meta, _ *cluster.Process) { _, _, _ = meta.CLI("group", "promote") },
+	"promote":   func(meta, _ *cluster.Process) { _, _, _ = meta.CLI("group", "set-primary") },
 }
 
 // runWithCrawler runs body in a group whose first replica crawls, and can't leave the in-sync set.

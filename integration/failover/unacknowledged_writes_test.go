@@ -52,7 +52,7 @@ func TestUnacknowledgedWrites(t *testing.T) {
 				primary.Kill()
 				replica.LinkTo(primary).Set(machinetest.Works)
 				if tt.forced {
-					g.Meta.AwaitOutput(g.IDs[1], "group", "promote", "1", g.IDs[1], "--accept-loss", "--insist")
+					g.Meta.AwaitOutput(g.IDs[1], "group", "set-primary", "1", g.IDs[1], "--accept-loss", "--insist")
 				}
 				g.Await("having a new primary", func(s adminapi.GroupStatus) bool { return s.Primary == g.IDs[1] })
 				primary.Start()

@@ -68,12 +68,12 @@ func TestSwitchoverToARestartedReplicaEnds(t *testing.T) {
 		replica.Kill()
 		primary.Kill()
 		replica.Start()
-		g.Meta.AwaitOutput(g.IDs[1], "group", "promote", g.IDs[1], "--dry-run")
-		g.Meta.CommandFails("must confirm that its disk is not an older copy", "group", "promote", g.IDs[1])
+		g.Meta.AwaitOutput(g.IDs[1], "group", "set-primary", g.IDs[1], "--dry-run")
+		g.Meta.CommandFails("must confirm that its disk is not an older copy", "group", "set-primary", g.IDs[1])
 		if fences := strings.Count(replica.Log(), "fenced an epoch"); fences != 1 {
 			t.Errorf("the replica was asked for %d promises", fences)
 		}
-		g.Meta.RequireExit("group promote --accept-loss", 0, "lost writes")
+		g.Meta.RequireExit("group set-primary --accept-loss", 0, "lost writes")
 		replica.AwaitReply("", "SET a b", "OK")
 	})
 }

@@ -77,7 +77,7 @@ func TestCommandsIn(t *testing.T) {
 		{text: "run atoll tls renew and then atoll tls finish.", want: "tls renew|tls finish"},
 		{text: "start it; if it is permanently gone, run atoll node remove a", situation: situation{givenUp: true}},
 		{text: "bring them back (atoll group status), or accept fewer copies: atoll group update 1 --min-insync 1"},
-		{text: "start them; to continue without them, run atoll group promote 1 a", situation: situation{givenUp: true}, want: "group promote 1 a"},
+		{text: "start them; to continue without them, run atoll group set-primary 1 a", situation: situation{givenUp: true}, want: "group set-primary 1 a"},
 		{text: promotion, situation: situation{givenUp: true}},
 		{text: promotion, situation: situation{regionLost: true}, want: "region promote --dry-run"},
 	} {

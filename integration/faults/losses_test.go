@@ -136,7 +136,7 @@ func (r *episodeRun) force(loss forcedLoss) {
 	r.forced = append(r.forced, loss)
 }
 
-// survivesForcedFailover returns the durability that `group promote --accept-loss` must not lose. While one node is away, another member
+// survivesForcedFailover returns the durability that `group set-primary --accept-loss` must not lose. While one node is away, another member
 // of the in-sync set is left, and has what the set has acknowledged.
 func (r *episodeRun) survivesForcedFailover() workload.Durability {
 	switch {

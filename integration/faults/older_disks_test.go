@@ -76,7 +76,7 @@ func (s *scenario) awaitProblem(expression string) (found adminapi.ClusterProble
 func (s *scenario) runAdvice(action string) {
 	s.t.Helper()
 	_, leader := s.primaryAndLeader(1)
-	command := regexp.MustCompile(`group promote [^;]*`).FindString(action)
+	command := regexp.MustCompile(`group set-primary [^;]*`).FindString(action)
 	if _, stderr, err := leader.CLI(strings.Fields(command)...); err != nil {
 		s.t.Fatalf("atoll %s: %v: %s", command, err, stderr)
 	}

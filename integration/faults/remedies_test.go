@@ -24,7 +24,7 @@ type remedy struct {
 
 var remedies = []remedy{
 	{[]string{"region", "promote"}, (*episodeRun).accountForPromotion},
-	{[]string{"group", "promote", "--accept-loss"}, (*episodeRun).accountForForcedFailover},
+	{[]string{"group", "set-primary", "--accept-loss"}, (*episodeRun).accountForForcedFailover},
 	{[]string{"meta", "recover"}, (*episodeRun).accountForMetadataRecovery},
 }
 

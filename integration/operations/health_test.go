@@ -67,7 +67,7 @@ func TestP8HealthOfWrites(t *testing.T) {
 		}
 		server.Stop()
 		refusesWrites(replica, "READONLY the primary")
-		if _, errs, _ := healthOf(replica, "--writes"); !strings.Contains(errs, "atoll group promote 1 beta --accept-loss") {
+		if _, errs, _ := healthOf(replica, "--writes"); !strings.Contains(errs, "atoll group set-primary 1 beta --accept-loss") {
 			t.Errorf("it doesn't name the way out: %s", errs)
 		}
 		server.Computer.Disk.SetUsedPercent(99)

@@ -180,7 +180,7 @@ func twoOlderDisks(o order) func(*bed) {
 		newer := c.nodes[2]
 		newer.Start()
 		problem := b.awaitProblem(c.nodes[0], func(p adminapi.ClusterProblem) bool { return p.Code == "newer_data" })
-		command := regexp.MustCompile(`atoll group promote (1 )?` + newer.id + ` --accept-loss`).FindString(problem.Action)
+		command := regexp.MustCompile(`atoll group set-primary (1 )?` + newer.id + ` --accept-loss`).FindString(problem.Action)
 		if problem.Severity != "critical" || command == "" {
 			b.t.Fatalf("want a critical problem whose action makes %s the primary", newer.id)
 		}

@@ -14,7 +14,7 @@ var operatorViewBugs = []bug{
 	{"view/stored-lists", "the audit log shows lists as they are stored", "raftfsm TestEveryAuditedFieldIsReadable", "", []edit{
 		{"internal/admin/audittext/changes.go", `case isList:`, `case isList && !planted:`},
 	}},
-	{"view/standby-advice", "a cut-off standby advises group promote", "integration/regions TestErrorsOfACutOffStandby", "group promote", []edit{
+	{"view/standby-advice", "a cut-off standby advises group set-primary", "integration/regions TestErrorsOfACutOffStandby", "group set-primary", []edit{
 		{"datanode/command/primary_change_retry.go", `if standby.Is(g, facts.NodeID) {`, `if standby.Is(g, facts.NodeID) && !planted {`},
 	}},
 	{"view/drain-majority", "the drain of a server doesn't warn of the metadata majority", "integration/operations TestNodeDrainWarnings", "no majority", []edit{

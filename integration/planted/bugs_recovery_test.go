@@ -56,7 +56,7 @@ var recoveryBugs = []bug{
 	{"recovery/unfitstays", "an unfit primary waits for a current successor", "metadata/control TestUnfitPrimaryTriesATrailingSuccessor", "", []edit{
 		{"metadata/control/successor.go", `case primary.GetUnfit() != ""`, `case !planted && primary.GetUnfit() != ""`},
 	}},
-	{"recovery/slowdefault", "group promote chooses a node that crawls", "integration/failover TestSwitchoverPassesOverACrawlingReplica/slow_fsyncs,promote", "", []edit{
+	{"recovery/slowdefault", "group set-primary chooses a node that crawls", "integration/failover TestSwitchoverPassesOverACrawlingReplica/slow_fsyncs,promote", "", []edit{
 		{"metadata/admin/change_primary.go", `if slices.Contains(except, id)`, `if !planted && slices.Contains(except, id)`},
 	}},
 	{"recovery/slowregion", "a switch of regions chooses a node that crawls", "integration/regions TestSwitchPassesOverACrawlingNode", "", []edit{

@@ -102,7 +102,7 @@ func (c *recoveryCluster) failOverAfter(work func()) {
 	cluster.SetLinks([]*cluster.Process{primary}, []*cluster.Process{replica}, machinetest.Refuses)
 	work()
 	primary.Kill()
-	c.succeed("group", "promote", g.IDs[1-at])
+	c.succeed("group", "set-primary", g.IDs[1-at])
 	cluster.SetLinks([]*cluster.Process{primary}, []*cluster.Process{replica}, machinetest.Works)
 	primary.Start()
 	c.awaitReplica(g, primary)

@@ -155,7 +155,7 @@ func TestStopDrainedGroup(t *testing.T) {
 		second.CreateNamespace("gone")
 		s.MustCLI("ns", "delete", "gone")
 		s.MustCLI("backup", "schedule", "--to", t.TempDir(), "--every", "24h")
-		s.CommandNotes(`the deleted namespace "gone" blocks the removal`, "group", "drain", "2")
+		s.CommandNotes(`the deleted namespace "gone" blocks the removal`, "group", "evacuate", "2")
 		if out := s.MustCLI("backup", "run", "--output", "json"); !strings.Contains(out, "other_groups") {
 			t.Errorf("the drained group runs, and is not backed up: %s", out)
 		}

@@ -111,7 +111,7 @@ func TestRestoreFromBeforeAForcedFailover(t *testing.T) {
 			p.Start()
 			p.RetryUntil("waiting for the operator", func(ctx context.Context) error {
 				_, nodes, err := rebuilt.FirstGroupAndNodes(ctx)
-				if r := nodes[id].Report; err == nil && (r == nil || r.State != "loading" || !strings.Contains(r.Note, "group promote 1 NODE --accept-loss")) {
+				if r := nodes[id].Report; err == nil && (r == nil || r.State != "loading" || !strings.Contains(r.Note, "group set-primary 1 NODE --accept-loss")) {
 					err = fmt.Errorf("it reports %+v", r)
 				}
 				return err

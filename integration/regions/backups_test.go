@@ -135,7 +135,7 @@ func TestMetadataRestoreInTheStandbyRegion(t *testing.T) {
 		c.succeed(c.west, append(restore, "--region", "west")...)
 		c.west.Start()
 		for _, group := range []string{"1", "2"} {
-			c.awaitSuccess(c.west, "group", "promote", group, "west-data-"+group, "--accept-loss")
+			c.awaitSuccess(c.west, "group", "set-primary", group, "west-data-"+group, "--accept-loss")
 		}
 		c.requireValue(c.West.Groups[0][0], "first")
 		c.fill(c.West, "restored")

@@ -200,7 +200,7 @@ func forceEasternFailover(b *failbackBed) {
 	b.east.DisableFailover()
 	b.Groups[0].Primary().Kill()
 	survivor := b.East.Data()[slices.IndexFunc(b.East.Data(), (*cluster.Process).Running)]
-	b.run(b.east, "group promote 1 "+cluster.FlagValue(survivor.Args, "--node-id")+" --accept-loss")
+	b.run(b.east, "group set-primary 1 "+cluster.FlagValue(survivor.Args, "--node-id")+" --accept-loss")
 	b.East.Start()
 }
 

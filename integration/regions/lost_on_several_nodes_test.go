@@ -16,7 +16,7 @@ import (
 func (b *failbackBed) loseTwoValues(index int) (primary *cluster.Process) {
 	primary = b.East.Data()[index]
 	if primary != b.Groups[0].Primary() {
-		b.east.MustCLI("group", "promote", "1", cluster.FlagValue(primary.Args, "--node-id"))
+		b.east.MustCLI("group", "set-primary", "1", cluster.FlagValue(primary.Args, "--node-id"))
 	}
 	b.Cut()
 	primary.AwaitReply(b.shop, "MSET twice older once once", "OK")

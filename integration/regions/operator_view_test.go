@@ -94,7 +94,7 @@ func checkConsoleOfAStandbyAlone(b *failbackBed, lose func(*failbackBed)) {
 	b.awaitKey(b.West.Data()[0], b.shop, "last")
 }
 
-// No error of a cut-off standby may send the operator to `group promote`, which needs the other region.
+// No error of a cut-off standby may send the operator to `group set-primary`, which needs the other region.
 func TestErrorsOfACutOffStandby(t *testing.T) {
 	for layout, shape := range standbyShapes {
 		t.Run(layout, func(t *testing.T) {
@@ -109,13 +109,13 @@ func TestErrorsOfACutOffStandby(t *testing.T) {
 					"SET k v", "FLUSHALL", "BLPOP list 1", "WATCH k", "MULTI;SET k v;EXEC", "EVAL return(redis.call('SET','k','v')) 0",
 					"WRITABLE", asAdmin + "REPLICAOF NO ONE", asAdmin + "FAILOVER TO " + address + " TIMEOUT 100 FORCE",
 				} {
-					if got := lastReply(t, standby.RESPAddr, b.shop, lines); !strings.Contains(got, "atoll region promote") || strings.Contains(got, "group promote") {
+					if got := lastReply(t, standby.RESPAddr, b.shop, lines); !strings.Contains(got, "atoll region promote") || strings.Contains(got, "group set-primary") {
 						t.Errorf("%s: %s", lines, got)
 					}
 				}
 				for _, addr := range []string{standby.RESPAddr, standby.BalancerAddr} {
 					for _, lines := range []string{"SET k v", "PUBLISH news hello", "WAIT 1 100", "SCRIPT FLUSH", "FUNCTION FLUSH", asAdmin + "FAILOVER TO " + address} {
-						if got := lastReply(t, addr, b.shop, lines); strings.Contains(got, "group promote") {
+						if got := lastReply(t, addr, b.shop, lines); strings.Contains(got, "group set-primary") {
 							t.Errorf("%s at %s: %s", lines, addr, got)
 						}
 					}

@@ -140,7 +140,7 @@ func (b *promotionBed) countLines(nodes []*cluster.Process, text string) (count 
 func (b *promotionBed) forcePrimary(groupID int, p *cluster.Process) {
 	b.T.Helper()
 	p.RetryUntil("the forced failover", func(context.Context) error {
-		if _, stderr, err := b.West.Metas[0].CLI("group", "promote", fmt.Sprint(groupID), cluster.FlagValue(p.Args, "--node-id"), "--accept-loss"); err != nil {
+		if _, stderr, err := b.West.Metas[0].CLI("group", "set-primary", fmt.Sprint(groupID), cluster.FlagValue(p.Args, "--node-id"), "--accept-loss"); err != nil {
 			return fmt.Errorf("%w: %s", err, stderr)
 		}
 		return nil

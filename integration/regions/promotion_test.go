@@ -250,7 +250,7 @@ func TestPromotionWithoutAStandby(t *testing.T) {
 			p.Start()
 			b.awaitOutput(west, "node show "+returning, "waiting for its group's data")
 			b.await(p, b.tokens[1], "LOADING", "GET", "k")
-			b.run(west, "status", 0, "atoll group promote 2 NODE --accept-loss")
+			b.run(west, "status", 0, "atoll group set-primary 2 NODE --accept-loss")
 			b.forcePrimary(2, p)
 			b.await(p, b.tokens[1], "first", "GETSET", "k", "first")
 		})
@@ -286,7 +286,7 @@ func TestPromotionCorners(t *testing.T) {
 		b.East.Kill()
 		b.at("made the plan", func() { go chosen.Signal(os.Kill) })
 		b.run(west, promoteCommand, 5, "west-data-1 has not begun to lead")
-		b.run(west, "group promote 1 west-data-2 --accept-loss --insist", 0)
+		b.run(west, "group set-primary 1 west-data-2 --accept-loss --insist", 0)
 		b.await(b.West.Data()[1], b.tokens[0], "first", "GETSET", "k", "first")
 	})
 	simulatePromotion(t, "amid a full sync", promotionSmall, func(b *promotionBed) {

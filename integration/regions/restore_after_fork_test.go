@@ -80,7 +80,7 @@ func forkByForce(b *forkBed, shape cluster.Shape) {
 	b.replace = func() {
 		b.loser.Kill()
 		b.winner.Start()
-		b.succeed("group promote 1 --accept-loss " + cluster.FlagValue(b.winner.Args, "--node-id"))
+		b.succeed("group set-primary 1 --accept-loss " + cluster.FlagValue(b.winner.Args, "--node-id"))
 	}
 }
 

@@ -62,7 +62,7 @@ func checkStatusOfAStandby(t *testing.T, shape cluster.Shape) {
 	awaitPrinted(east, "group status", `standby in region west`)
 	standby := east.AwaitNodeID(r.West.Groups[0][0])
 	awaitPrinted(east, "node show "+standby, `^region +west \(standby\)`)
-	awaitPrinted(east, "group promote "+standby, `is in a standby region`)
+	awaitPrinted(east, "group set-primary "+standby, `is in a standby region`)
 	wantExitZero(east, "node drain west-meta-1")
 	wantExitZero(east, "node drain west-meta-1 --undo")
 
@@ -108,7 +108,7 @@ func TestCutOffStandbyDelaysNoOperator(t *testing.T) {
 		}
 		for _, command := range []string{
 			"status", "region list", "node list", "group status", "meta list", "lost list", "tls show", "ns create other", "ns list",
-			"ns update acme --limit keys=100", "ns reshard acme --shards 2 --dry-run", "group promote 1",
+			"ns update acme --limit keys=100", "ns reshard acme --shards 2 --dry-run", "group set-primary 1",
 		} {
 			within(900*time.Millisecond, command, func() { wantExitZero(east, command) })
 		}
@@ -133,8 +133,8 @@ func TestForcedStandbyPrimarySwitchesBack(t *testing.T) {
 		token := meta.CreateNamespace("acme")
 		awaitPrinted(meta, "status", `^OK`)
 		active.Kill()
-		awaitPrinted(meta, "group promote --accept-loss", `a standby \(west-data-1\) is promoted only by name`)
-		wantExitZero(meta, "group promote west-data-1 --accept-loss")
+		awaitPrinted(meta, "group set-primary --accept-loss", `a standby \(west-data-1\) is promoted only by name`)
+		wantExitZero(meta, "group set-primary west-data-1 --accept-loss")
 		awaitPrinted(meta, "status", `^WARNING`, `primary_in_standby`)
 		_, err := r.West.Groups[0][0].Do(t.Context(), token, "SET", "key", "from the standby")
 		cluster.Must(t, err)

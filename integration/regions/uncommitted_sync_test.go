@@ -90,7 +90,7 @@ func TestUncommittedFullSyncCanBecomePrimary(t *testing.T) {
 	runUncommittedSync(t, "group", func(b *uncommittedBed) {
 		b.restartAlone()
 		b.east.RetryUntil("forcing the node to be primary", func(context.Context) error {
-			if _, stderr, err := b.east.CLI("group", "promote", "west-data-1", "--accept-loss", "--insist"); err != nil {
+			if _, stderr, err := b.east.CLI("group", "set-primary", "west-data-1", "--accept-loss", "--insist"); err != nil {
 				return fmt.Errorf("%w: %s", err, stderr)
 			}
 			return nil

@@ -174,15 +174,26 @@ func (s *surface) run(environ []string, args ...string) string {
 
 var (
 	notAList       = regexp.MustCompile(`(?m)^(Examples|Aliases):\n(.+\n)*`)
+	aliasLine      = regexp.MustCompile(`(?m)^Aliases:\n  (.+)$`)
 	subcommandLine = regexp.MustCompile(`(?m)^  ([a-z][\w-]*) +\S`)
 	flagLine       = regexp.MustCompile(`(?m)^  (?:(-\w), |    )--([\w-]+)(?: (\S+(?: \S+)*))?(?:  +.*)?$`)
 )
 
-// commands adds a CLI command, its flags with their types, and recursively its subcommands, all parsed from the help.
+// commands adds a CLI command, its flags with their types, and recursively its subcommands, all parsed from the help. It adds
+// a command under each of its aliases too.
 func (s *surface) commands(path string) {
 	s.t.Helper()
 	help := s.run(cluster.Environ(), append(strings.Fields(path)[1:], s.helpFlag)...)
 	s.add("command %s", path)
+	if m := aliasLine.FindStringSubmatch(help); m != nil {
+		words := strings.Fields(path)
+		parent, name := strings.Join(words[:len(words)-1], " "), words[len(words)-1]
+		if aliases := strings.Split(m[1], ", "); !slices.Contains(aliases, name) {
+			for _, alias := range aliases {
+				s.commands(parent + " " + alias)
+			}
+		}
+	}
 	_, lists, _ := strings.Cut(help, "\nUsage:\n")
 	_, lists, _ = strings.Cut(lists, "\n\n")
 	lists = notAList.ReplaceAllString(lists, "")

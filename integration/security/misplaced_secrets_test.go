@@ -38,7 +38,7 @@ func TestMisplacedSecrets(t *testing.T) {
 			for _, line := range []string{
 				"ns create %s", "ns show %s", "ns update acme --label key=%s", "ns clone acme %s", "token create acme --label %s", "token list %s",
 				"token rotate acme %s", "token update acme %s --label x", "token revoke other %s", "token revoke %s acme",
-				"node remove %s", "node invite --for %s", "node uninvite %s", "group promote 1 %s", "meta remove %s", "audit list --namespace %s",
+				"node remove %s", "node invite --for %s", "node uninvite %s", "group set-primary 1 %s", "meta remove %s", "audit list --namespace %s",
 			} {
 				run(false, fmt.Sprintf(line, secret))
 			}

@@ -123,7 +123,7 @@ func TestWritesSurviveANewEpoch(t *testing.T) {
 		close(paused)
 		pusher.SendInline("RPUSH jobs job\r\n")
 		cluster.OpenSession(t, primary, token).Await("INFO keyspace", "keys=7,")
-		if _, _, err := g.Meta.CLI("group", "promote", "1", g.IDs[target]); err == nil {
+		if _, _, err := g.Meta.CLI("group", "set-primary", "1", g.IDs[target]); err == nil {
 			t.Error("a paused node became the primary")
 		}
 		g.Nodes[target].Signal(syscall.SIGCONT)

@@ -115,7 +115,7 @@ func scriptChanges() map[string]scriptChange {
 		"split in place": {first: func(s *scriptSite) { s.splitAll(2, 1, 2) }, second: func(s *scriptSite) { s.switchOver(s.others[1]) }},
 		"drain": {
 			first:  func(s *scriptSite) { s.moveAll(2) },
-			second: func(s *scriptSite) { s.meta.MustCLI("group", "drain", "2") },
+			second: func(s *scriptSite) { s.meta.MustCLI("group", "evacuate", "2") },
 		},
 		"shutdown": {stopsPrimary: true, first: func(s *scriptSite) { s.primary.Stop() }, second: func(s *scriptSite) { s.moveAll(2) }},
 		"several in a row": {

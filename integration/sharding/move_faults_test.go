@@ -71,8 +71,8 @@ func TestDrainSurvivesLeaderChange(t *testing.T) {
 		}
 		finishWrites := writeThrough(t, tokens["a"], c.Data[0])
 
-		metas[0].AwaitOutput(`(?s)(\n[a-d] +2 +1 .*){4}`, "group", "drain", "2", "--dry-run")
-		metas[0].MustCLI("group", "drain", "2", "--rate", "64KiB", "--no-wait")
+		metas[0].AwaitOutput(`(?s)(\n[a-d] +2 +1 .*){4}`, "group", "evacuate", "2", "--dry-run")
+		metas[0].MustCLI("group", "evacuate", "2", "--rate", "64KiB", "--no-wait")
 		metas[0].AwaitMoves("copying", func(moves []adminapi.Move) bool {
 			return slices.ContainsFunc(moves, func(m adminapi.Move) bool { return m.Progress != nil })
 		})

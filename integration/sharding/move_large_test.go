@@ -129,7 +129,7 @@ func TestRenameDuringMove(t *testing.T) {
 		meta := groups[0].Meta
 		fillLarge(groups[0], "first")
 		fillLarge(groups[0], "second")
-		endsWith := startCLI(meta, "group", "drain", "1", "--rate", "64KiB", "-o", "json")
+		endsWith := startCLI(meta, "group", "evacuate", "1", "--rate", "64KiB", "-o", "json")
 		meta.AwaitOutput(`(?s)(running +1 +copying.*){2}`, "ns", "moves")
 		meta.MustCLI("ns", "rename", "first", "renamed")
 		meta.MustCLI("ns", "rename", "second", "first")

@@ -52,7 +52,7 @@ func TestOperateShards(t *testing.T) {
 		meta.AwaitOutput(`acme +active +11 `, "top", "--once")
 
 		meta.CommandFails(`owns namespace "acme"`, "group", "remove", "2")
-		meta.AwaitOutput("acme/", "group", "drain", "2")
+		meta.AwaitOutput("acme/", "group", "evacuate", "2")
 		second.Nodes[0].Stop()
 		meta.RetryUntil("removing the stopped node", func(ctx context.Context) error {
 			_, err := meta.Admin().RemoveNode(ctx, second.IDs[0])

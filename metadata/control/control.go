@@ -364,7 +364,7 @@ func checkNewPrimary(cluster *atollpb.ClusterInfo, group *atollpb.Group, reports
 	case t.Syncing && better != "":
 		return refuse("node %q is in a full sync, and its data is out of date: node %q has newer data", target, better)
 	case !acceptLoss && !find(group.Primary).Live && !replaceable(group, target):
-		return refuse("the primary, node %q, has not reported within %v: promoting without it may lose acknowledged writes, and requires atoll group promote --accept-loss", group.Primary, liveMax)
+		return refuse("the primary, node %q, has not reported within %v: promoting without it may lose acknowledged writes, and requires atoll group set-primary --accept-loss", group.Primary, liveMax)
 	}
 	return nil
 }

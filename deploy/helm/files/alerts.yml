@@ -29,7 +29,7 @@ groups:
           severity: critical
         annotations:
           summary: 'no data node is the primary: writes wait or fail'
-          action: 'Failover takes a few seconds, unless it is off or no in-sync member answers: atoll group status says which. Start the nodes that it names. If their disks are lost, atoll group promote --accept-loss promotes the most up-to-date replica.'
+          action: 'Failover takes a few seconds, unless it is off or no in-sync member answers: atoll group status says which. Start the nodes that it names. If their disks are lost, atoll group set-primary --accept-loss promotes the most up-to-date replica.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollnoprimary
       - alert: AtollGroupNoPrimary
         expr: 'max by (group) (atoll_group_primary_serving) == 0 and on() count(max by (group) (atoll_group_primary_serving)) > 1'
@@ -38,7 +38,7 @@ groups:
           severity: critical
         annotations:
           summary: 'group {{ $labels.group }} has no primary that serves: writes to its namespaces wait or fail'
-          action: 'atoll group status says why there has been no failover. Start the nodes that it names. If their disks are lost, atoll group promote GROUP --accept-loss promotes the most up-to-date replica.'
+          action: 'atoll group status says why there has been no failover. Start the nodes that it names. If their disks are lost, atoll group set-primary GROUP --accept-loss promotes the most up-to-date replica.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollgroupnoprimary
       - alert: AtollGroupStuck
         expr: 'max by (group) (atoll_group_stuck) == 1'
@@ -47,7 +47,7 @@ groups:
           severity: critical
         annotations:
           summary: 'group {{ $labels.group }} has no primary that answers, and no other node can take over'
-          action: 'atoll group status lists the nodes that the group waits for: start one of them. Only in-sync members are promoted automatically. atoll group promote NODE --accept-loss promotes another node, and loses the writes that it lacks.'
+          action: 'atoll group status lists the nodes that the group waits for: start one of them. Only in-sync members are promoted automatically. atoll group set-primary NODE --accept-loss promotes another node, and loses the writes that it lacks.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollgroupstuck
       - alert: AtollFailovers
         expr: 'sum(increase(atoll_group_failovers_total{cause!="planned"}[1h])) > 3'

@@ -104,7 +104,7 @@ func (g *Group) KillPrimary(primary int) int {
 	return g.Await("seeing another primary", func(s adminapi.GroupStatus) bool { return !slices.Contains(s.InSync, g.IDs[primary]) })
 }
 
-// SwitchOverTo waits until a data node is in sync, and makes it the primary with a single `atoll group promote`. A test
+// SwitchOverTo waits until a data node is in sync, and makes it the primary with a single `atoll group set-primary`. A test
 // of real processes must have called TolerateStalls.
 func (p *Process) SwitchOverTo(id string) {
 	p.T.Helper()

@@ -94,7 +94,7 @@ func CreateCache(t *testing.T, p *Process, in adminapi.CreateNamespace, limit st
 // ForceFailover makes a node the primary with --accept-loss, which must not claim that nothing was lost.
 func (p *Process) ForceFailover(id string) {
 	p.T.Helper()
-	p.RequireExit("group promote 1 "+id+" --accept-loss", 0, "the number of lost writes is unknown")
+	p.RequireExit("group set-primary 1 "+id+" --accept-loss", 0, "the number of lost writes is unknown")
 }
 
 // MoveAndWait moves a namespace once the groups are ready for it, and checks that the metadata names the new owner.

@@ -90,7 +90,7 @@ func (f *finder) checkGroupDisks(g *atollpb.Group) {
 	}
 	if successor := f.newestNode(g, record); successor != "" {
 		f.addProblem(diskStalled, subject.Group(g.Id), "takes no writes, because none of its nodes in the active region has a working disk",
-			fmt.Sprintf("check their volumes: the group recovers by itself with them. If those disks are lost, run atoll group promote %d %s --accept-loss --insist, "+
+			fmt.Sprintf("check their volumes: the group recovers by itself with them. If those disks are lost, run atoll group set-primary %d %s --accept-loss --insist, "+
 				"which continues on that standby without the writes that have not reached it", g.Id, successor))
 	}
 }

@@ -69,12 +69,12 @@ func (f *finder) checkPrimary(about subject.Ref, g *atollpb.Group) bool {
 	wait := "wait a few seconds for the failover; if none comes, start the node or see atoll group status"
 	record, _ := group.RecordOf(g)
 	if g.Record.GetFailover() != atollpb.Failover_FAILOVER_ON || record.ActiveNodeCount() < 2 {
-		wait = "start the node, or promote a replica: atoll group promote"
+		wait = "start the node, or promote a replica: atoll group set-primary"
 	}
 	switch r := f.reports[g.Primary]; {
 	case record.IsOrphan():
 		f.addProblem(noPrimary, about, "serves nothing, because no node of the promoted region had its data",
-			fmt.Sprintf("start a node that has its data, in any region, and run atoll group promote %d NODE --accept-loss", g.Id))
+			fmt.Sprintf("start a node that has its data, in any region, and run atoll group set-primary %d NODE --accept-loss", g.Id))
 	case raftfsm.AwaitsData(g):
 		f.addProblem(noPrimary, about, "is waiting for its data to be restored",
 			fmt.Sprintf("start its data nodes with --from PLACE; only if its backups are lost, start one with --group %d --begin-empty", g.Id))
@@ -83,7 +83,7 @@ func (f *finder) checkPrimary(about subject.Ref, g *atollpb.Group) bool {
 	case g.Record.GetWitness() != "":
 		f.addProblem(newerData, about,
 			fmt.Sprintf("has stopped: node %s has committed writes that the primary, node %s, lacks, as after a rollback of the other nodes' disks", g.Record.Witness, g.Primary),
-			fmt.Sprintf("to continue with those writes, run atoll group promote %d %s --accept-loss; to continue without them, name node %s instead. "+
+			fmt.Sprintf("to continue with those writes, run atoll group set-primary %d %s --accept-loss; to continue without them, name node %s instead. "+
 				"The other side's data is kept in a save", g.Id, g.Record.Witness, g.Primary))
 	case f.Groups[g.Id].GetForcible() == g.Primary && !feature.OlderDisks.EnabledAt(f.State.Format()): // A forced failover can't name the primary yet.
 		f.addProblem(noPrimary, about, "has no primary that answers: "+f.Groups[g.Id].Stuck, "start these nodes; to continue without them, remove them with atoll node remove")

@@ -140,7 +140,7 @@ func (f *finder) checkStore(about subject.Ref, r control.Report) {
 	f.checkDisk(about, r)
 	if h.Damaged {
 		f.addProblem(damaged, about, "found damaged data, and refuses writes", "if the node is a replica, it resyncs automatically; if it is the primary, "+
-			"replace it with atoll group promote. Don't restart the node before that, and check its disk")
+			"replace it with atoll group set-primary. Don't restart the node before that, and check its disk")
 	}
 	if h.DirectoryLost {
 		f.addProblem(directoryLost, about, "its data directory was removed or replaced, so it refuses writes", "don't restart it: move the directory back, or promote a replica")

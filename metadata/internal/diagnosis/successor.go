@@ -10,7 +10,7 @@ import (
 
 // adviseStuckGroup returns the action for a group that waits for absent nodes.
 func (f *finder) adviseStuckGroup(g *atollpb.Group, record group.Record) string {
-	const start = "start these nodes; to continue without them, run atoll group promote "
+	const start = "start these nodes; to continue without them, run atoll group set-primary "
 	successor := cmp.Or(f.newestNode(g, record), f.Groups[g.Id].Forcible)
 	if successor == "" { // The command then chooses, and refuses if an absent node would lose less.
 		return fmt.Sprintf("%s%d --accept-loss", start, g.Id)

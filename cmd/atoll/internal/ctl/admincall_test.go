@@ -121,14 +121,14 @@ func TestSwitchoverIsFollowed(t *testing.T) {
 		answers[min(next, len(answers)-1)](w, r)
 		next++
 	})
-	if stdout, stderr, code := a.cli("", "group", "promote", "1", "n2"); code != 0 || !strings.Contains(stdout, "n2") {
+	if stdout, stderr, code := a.cli("", "group", "set-primary", "1", "n2"); code != 0 || !strings.Contains(stdout, "n2") {
 		t.Errorf("exit code %d, stdout %q, stderr %q", code, stdout, stderr)
 	}
 	answers, next = []http.HandlerFunc{answers[0], answer(401, `{"status":401,"detail":"the token is revoked"}`)}, 0
-	if _, stderr, code := a.cli("", "group", "promote", "1", "n2"); code != 1 || !strings.Contains(stderr, "the token is revoked") {
+	if _, stderr, code := a.cli("", "group", "set-primary", "1", "n2"); code != 1 || !strings.Contains(stderr, "the token is revoked") {
 		t.Errorf("exit code %d, stderr %q", code, stderr)
 	}
-	if _, stderr, code := a.cli("", "group", "promote", "1", "n2", "--wait=1s"); code != 1 || !strings.Contains(stderr, "--wait") {
+	if _, stderr, code := a.cli("", "group", "set-primary", "1", "n2", "--wait=1s"); code != 1 || !strings.Contains(stderr, "--wait") {
 		t.Errorf("promote --wait: exit code %d, stderr %q", code, stderr)
 	}
 }
@@ -140,7 +140,7 @@ func TestKeyHoldsNoArguments(t *testing.T) {
 		key = r.Header.Get("Idempotency-Key")
 		answer(404, `{"status":404,"detail":"not found"}`)(w, r)
 	})
-	_, stderr, code := a.cli("", "group", "promote", "1", strings.Repeat("n", 200))
+	_, stderr, code := a.cli("", "group", "set-primary", "1", strings.Repeat("n", 200))
 	if code != 1 || !strings.Contains(stderr, "not found") || key == "" || len(key) > 64 {
 		t.Errorf("exit code %d, stderr %q, key %q", code, stderr, key)
 	}

@@ -30,7 +30,7 @@ func argumentNames() map[string][]lister {
 		"token create": {namespaceNames}, "token list": {namespaceNames},
 		"token update": {namespaceNames, tokenIDs}, "token rotate": {namespaceNames, tokenIDs}, "token revoke": {namespaceNames, tokenIDs},
 		"node show": {nodeIDs}, "node update": {nodeIDs}, "node drain": {nodeIDs}, "node remove": {nodeIDs},
-		"group promote": {groupsOrReplicas, replicasOf}, "group status": {groupIDs}, "group update": {groupIDs},
+		"group set-primary": {groupsOrReplicas, replicasOf}, "group status": {groupIDs}, "group update": {groupIDs},
 		"meta remove": {metadataNodeIDs}, "meta transfer": {metadataNodeIDs},
 	}
 }
@@ -160,12 +160,12 @@ func replicaIDs(ctx context.Context, c *adminapi.Client, group string) ([]cobra.
 	return completionsOf(replicas, err, func(n adminapi.Node) (string, string) { return n.ID, n.RESPAddr })
 }
 
-// replicasOf completes NODE in "group promote GROUP NODE".
+// replicasOf completes NODE in "group set-primary GROUP NODE".
 func replicasOf(ctx context.Context, c *adminapi.Client, args []string) ([]cobra.Completion, error) {
 	return replicaIDs(ctx, c, args[0])
 }
 
-// groupsOrReplicas completes the first argument of group promote, which is a group or a node.
+// groupsOrReplicas completes the first argument of group set-primary, which is a group or a node.
 func groupsOrReplicas(ctx context.Context, c *adminapi.Client, args []string) ([]cobra.Completion, error) {
 	replicas, err := replicaIDs(ctx, c, "")
 	if err != nil {

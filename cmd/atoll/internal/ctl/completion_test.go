@@ -20,16 +20,16 @@ func TestCompletions(t *testing.T) {
 		answer(200, body)(w, r)
 	})
 	for line, want := range map[string]string{
-		"ns show ?":           "acme\tactive\nbeta\n",
-		"ns show a":           "acme\tactive\n",
-		"ns show acme ?":      "",
-		"token revoke acme t": "tok_1\tadmin \"x\"\n",
-		"node show ?":         "n1\t\n",
-		"group promote ?":     "n1\n1\tprimary n1\n",
-		"group promote 1 ?":   "n1\t\n",
-		"group promote 2 ?":   "",
-		"meta transfer ?":     "m1\t\n",
-		"ns create --role ?":  "read-only\nread-write\nowner\n",
+		"ns show ?":             "acme\tactive\nbeta\n",
+		"ns show a":             "acme\tactive\n",
+		"ns show acme ?":        "",
+		"token revoke acme t":   "tok_1\tadmin \"x\"\n",
+		"node show ?":           "n1\t\n",
+		"group set-primary ?":   "n1\n1\tprimary n1\n",
+		"group set-primary 1 ?": "n1\t\n",
+		"group set-primary 2 ?": "",
+		"meta transfer ?":       "m1\t\n",
+		"ns create --role ?":    "read-only\nread-write\nowner\n",
 	} {
 		args := strings.Fields("__complete " + line)
 		if args[len(args)-1] == "?" {

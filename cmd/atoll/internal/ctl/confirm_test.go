@@ -60,12 +60,12 @@ func TestLossIsConfirmed(t *testing.T) {
 func TestChoiceOfNewPrimary(t *testing.T) {
 	const list = `{"nodes":[{"id":"a","group":1,"role":"primary","live":true},{"id":"b","group":1,"role":"replica","live":true}]}`
 	for _, tt := range []struct{ line, sent, stderr string }{
-		{"group promote", "{}", ""},
-		{"group promote 1", "{}", ""},
-		{"group promote b", `{"target":"b"}`, ""},
-		{"group promote 1 b --accept-loss --insist", `{"target":"b","accept_loss":true,"insist":true}`, "the number of lost writes is unknown: x lacks 7 entries that other nodes have reported"},
-		{"group promote c", "", `node "c" was not found`},
-		{"group promote 1 b c", "", "usage: atoll group promote [[GROUP] NODE]"},
+		{"group set-primary", "{}", ""},
+		{"group set-primary 1", "{}", ""},
+		{"group set-primary b", `{"target":"b"}`, ""},
+		{"group set-primary 1 b --accept-loss --insist", `{"target":"b","accept_loss":true,"insist":true}`, "the number of lost writes is unknown: x lacks 7 entries that other nodes have reported"},
+		{"group set-primary c", "", `node "c" was not found`},
+		{"group set-primary 1 b c", "", "usage: atoll group set-primary [[GROUP] NODE]"},
 	} {
 		a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
 			if r.Method != http.MethodPost {

@@ -26,7 +26,7 @@ func GroupCommand(p *cli.Program) *cobra.Command {
 		return a.print(list.Groups, groupTable(list.Groups...))
 	})
 	return cli.Group("group", "Manage replication groups, and change their primaries",
-		list, groupStatus(p), groupPromote(p), groupUpdate(p), groupCreate(p), groupDrain(p), groupRemove(p))
+		list, groupStatus(p), groupSetPrimary(p), groupUpdate(p), groupCreate(p), groupEvacuate(p), groupRemove(p))
 }
 
 func groupTable(list ...adminapi.Group) *cli.Table {
@@ -283,7 +283,7 @@ func groupUpdate(p *cli.Program) *cobra.Command {
 		return a.print(out, leaderTable(adminapi.GroupStatus{Group: out.Group}))
 	})
 	c.Flags().Uint32Var(&members, "min-insync", 0, "minimum number of in-sync members; with fewer, replicated and durable writes are rejected")
-	c.Flags().StringVar(&failover, "failover", "", "on (a replica is promoted when the primary fails) or off (only group promote changes the primary, which then needs no lease to answer)")
+	c.Flags().StringVar(&failover, "failover", "", "on (a replica is promoted when the primary fails) or off (only group set-primary changes the primary, which then needs no lease to answer)")
 	config.AddDuration(c.Flags(), &after, "failover-after", 0, "how long a primary may be unreachable before a failover, 1s to 1h; a lower value takes effect once the old one has passed")
 	c.Flags().StringArrayVar(&labels, "label", nil, "set a label, KEY=VALUE, or remove it, KEY-; may be repeated")
 	config.SetBounds(c.Flags(), "min-insync", "1", "9")

@@ -36,11 +36,11 @@ func (f *planFlags) register(flags *pflag.FlagSet, selectorHelp string) {
 	flags.BoolVar(&f.dryRun, "dry-run", false, "print the plan and change nothing")
 }
 
-func groupDrain(p *cli.Program) *cobra.Command {
+func groupEvacuate(p *cli.Program) *cobra.Command {
 	var f planFlags
 	var undo bool
 	var c *cobra.Command
-	c = untimedAdminCommand(p, "drain ID", "Move a group's namespaces to other groups, and place no new ones in it", cobra.ExactArgs(1), nil,
+	c = untimedAdminCommand(p, "evacuate ID", "Move a group's namespaces to other groups, and place no new ones in it", cobra.ExactArgs(1), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
 			id, err := groupID(args)
 			if err != nil {
@@ -64,6 +64,7 @@ func groupDrain(p *cli.Program) *cobra.Command {
 			}
 			return a.print(out, groupTable(out.Group))
 		})
+	c.Aliases = []string{"drain"} // Its name until 0.4.0.
 	c.Long = c.Short + `.
 
 The largest namespace goes first, each to the least used group that has room. The default namespace stays in group 1,

@@ -49,7 +49,7 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 			next := "start the node, which then gets a full sync from " + primary
 			if primary == "" {
 				next = "the query to the metadata service failed, so it is unknown which node has a copy: start the node, and if atoll status shows it as the primary, " +
-					"promote another (atoll group promote --accept-loss). " +
+					"promote another (atoll group set-primary --accept-loss). " +
 					"If there is no other node, stop this one and move its data back"
 			}
 			return a.printReplacedData(replaceResult{d.NodeID, primary, oldData}, next)
@@ -118,7 +118,7 @@ func (a *adminCall) ensureOtherPrimary(ctx context.Context, d *datadir.Dir, acce
 	}
 	if next.Standby {
 		return "", fmt.Errorf("nothing was changed: node %q is the primary, and only a standby could replace it: "+
-			"run atoll group promote %s --accept-loss, and then this command again", node.ID, next.ID)
+			"run atoll group set-primary %s --accept-loss, and then this command again", node.ID, next.ID)
 	}
 	if in := a.Terminal(); !acceptLoss && in != nil {
 		err = a.Confirm(in, fmt.Sprintf("Node %s is the primary. Promote %s, whose log ends at entry %d, and lose all later writes?", node.ID, next.ID, next.Report.Written.Index))
@@ -138,10 +138,10 @@ func (a *adminCall) forceFailover(ctx context.Context, to adminapi.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, a.Duration("timeout"))
 	defer cancel()
 	begun, err := a.client.Promote(ctx, to.Group, adminapi.Promote{Target: to.ID, AcceptLoss: true}, cli.WithNewKey())
-	// The error may suggest --insist, a flag that only "atoll group promote" has.
+	// The error may suggest --insist, a flag that only "atoll group set-primary" has.
 	if cli.HasCode(err, adminapi.CodePrecondition) {
-		return fmt.Errorf("nothing was changed: choose the next primary with atoll group promote, then run this command again. "+
-			"This command tried atoll group promote %s --accept-loss, which was refused: %w", to.ID, err)
+		return fmt.Errorf("nothing was changed: choose the next primary with atoll group set-primary, then run this command again. "+
+			"This command tried atoll group set-primary %s --accept-loss, which was refused: %w", to.ID, err)
 	}
 	if err != nil {
 		return err

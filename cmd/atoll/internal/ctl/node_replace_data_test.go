@@ -214,7 +214,7 @@ func TestReplaceDataBesideABetterReplica(t *testing.T) {
 		answer(200, `{"nodes":[{"id":"a","group":1,"role":"primary"},{"id":"b","group":1,"role":"replica","live":true,"report":{"state":"serving"}}]}`)(w, r)
 	})
 	_, stderr, code := a.cli("", "node", "replace-data", "--accept-loss", "--data-dir", dir)
-	if _, err := os.Stat(rows); code == 0 || err != nil || !strings.Contains(stderr, "atoll group promote b --accept-loss") || !strings.Contains(stderr, `"c" is not reporting`) {
+	if _, err := os.Stat(rows); code == 0 || err != nil || !strings.Contains(stderr, "atoll group set-primary b --accept-loss") || !strings.Contains(stderr, `"c" is not reporting`) {
 		t.Errorf("exit code %d, %v, stderr %q", code, err, stderr)
 	}
 }

@@ -100,6 +100,9 @@ func render(c *cobra.Command, all bool, width int) string {
 	if c.HasAvailableSubCommands() {
 		p.WriteString("  " + c.CommandPath() + " COMMAND\n")
 	}
+	if all && len(c.Aliases) > 0 {
+		p.WriteString("\nAliases:\n  " + strings.Join(c.Aliases, ", ") + "\n")
+	}
 	if c.HasExample() {
 		p.WriteString("\nExamples:\n" + c.Example + "\n")
 	}

@@ -74,7 +74,7 @@ old metadata node that comes back, but its certificate is still valid, so wipe i
 revisions start above it, so none is reused.
 
 If the cluster has several regions, --region must name the one that this node is in. It becomes the active region. The
-groups keep their primaries, so use atoll group promote --accept-loss for each group whose primary is lost.
+groups keep their primaries, so use atoll group set-primary --accept-loss for each group whose primary is lost.
 
 Afterwards, start atoll meta (or atoll server) on the new directory. Point the data nodes' --join at it, and add other
 metadata nodes with --join as in a new cluster. The backup's invitations are dropped. Its admin tokens still work, and a

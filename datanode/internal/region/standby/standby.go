@@ -19,7 +19,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// Advice is what a standby's errors say where another replica's would advise "atoll group promote". That command needs the active
+// Advice is what a standby's errors say where another replica's would advise "atoll group set-primary". That command needs the active
 // region's metadata service, and would move only one group.
 const Advice = "this node is in a standby region; see atoll status, and if the active region is lost, atoll region promote --dry-run"
 

@@ -63,7 +63,7 @@ func lastingProblem(g *atollpb.Group, nodes []*node) string {
 	case raftfsm.AwaitsData(g):
 		return "is still waiting for its restored data: see atoll status"
 	case record.IsOrphan():
-		return fmt.Sprintf("has no usable data in this region, and serves nothing: when a node with its data is back, run atoll group promote %d NODE --accept-loss", g.Id)
+		return fmt.Sprintf("has no usable data in this region, and serves nothing: when a node with its data is back, run atoll group set-primary %d NODE --accept-loss", g.Id)
 	case record.IsStandby(g.Primary):
 		return fmt.Sprintf("has its primary, node %s, in another region until a node of this region is in sync: see atoll status", g.Primary)
 	case primary == nil:

@@ -63,7 +63,7 @@ func WritePrimaryRole(out *family.Reply, f *Facts) {
 // node joins, so the command succeeds only if it names this replica's current primary. self is this node's id.
 func ReplicaOf(c *family.Ctx, v *tenant.View, group *atollpb.Group, self string) {
 	host, port := string(c.Args[1]), string(c.Args[2])
-	advice := "change the primary with `atoll group promote`"
+	advice := "change the primary with `atoll group set-primary`"
 	if standby.Is(group, self) {
 		advice = standby.Advice
 	}

@@ -19,10 +19,10 @@ import (
 // switchoverPoll is the interval at which a command polls for the end of a switchover.
 const switchoverPoll = 50 * time.Millisecond
 
-func groupPromote(p *cli.Program) *cobra.Command {
+func groupSetPrimary(p *cli.Program) *cobra.Command {
 	var in adminapi.Promote
 	var dryRun bool
-	c := adminCommand(p, "promote [[GROUP] NODE]", "Make a replica the primary", cobra.MaximumNArgs(2), nil,
+	c := adminCommand(p, "set-primary [[GROUP] NODE]", "Make a replica the primary", cobra.MaximumNArgs(2), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
 			group, target, err := a.resolveNewPrimary(ctx, args)
 			if err != nil {
@@ -47,6 +47,7 @@ func groupPromote(p *cli.Program) *cobra.Command {
 			a.warnLostEntries(ctx, g)
 			return a.print(g, groupTable(g))
 		})
+	c.Aliases = []string{"promote"} // Its name until 0.4.0.
 	c.Long = c.Short + `.
 
 Without NODE, the best replica is chosen: a live one that has every write whose durability was guaranteed. This also
@@ -81,7 +82,7 @@ func (a *adminCall) warnLostEntries(ctx context.Context, g adminapi.Group) {
 	}
 }
 
-// resolveNewPrimary resolves the arguments of "atoll group promote". An empty target lets the metadata service choose the
+// resolveNewPrimary resolves the arguments of "atoll group set-primary". An empty target lets the metadata service choose the
 // new primary.
 func (a *adminCall) resolveNewPrimary(ctx context.Context, args []string) (group uint32, target string, err error) {
 	if len(args) == 2 {
