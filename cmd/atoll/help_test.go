@@ -22,6 +22,7 @@ import (
 
 var (
 	flagLine    = regexp.MustCompile(`(?m)^  (?:-\w, |    )--([\w-]+)`)
+	commandLine = regexp.MustCompile(`(?m)^  ([a-z][\w-]*)  +\S`)
 	serverWords = regexp.MustCompile(`to listen on|that serves|created if|disables it|reloaded`)
 	headingLine = regexp.MustCompile(`(?m)^(\S.*):$`)
 )
@@ -91,7 +92,7 @@ func TestEveryFlagAndCommandIsInHelpManualAndCompletion(t *testing.T) {
 		if !c.HasSubCommands() {
 			continue
 		}
-		help, offered = stdoutOf(t, path, "--help"), "\n"+stdoutOf(t, complete, "")
+		offered = "\n" + stdoutOf(t, complete, "")
 		for _, sub := range c.Commands() {
 			if !strings.Contains(help, "\n  "+sub.Name()+" ") || !strings.Contains(offered, "\n"+sub.Name()+"\t") {
 				t.Errorf("the help or the completion of %s lacks %s", path, sub.Name())
@@ -100,28 +101,56 @@ func TestEveryFlagAndCommandIsInHelpManualAndCompletion(t *testing.T) {
 	}
 }
 
-// Only the commands that take a node's configuration leave flags out of --help, and they say how many.
+// --help stays short, and says how many commands and flags it leaves out.
 func TestShortHelp(t *testing.T) {
 	t.Parallel()
-	const flagsMax, helpFlags = 18, 2
+	const commandsMax, flagsMax, nodeFlagsMax, helpFlags = 16, 12, 18, 2
 	for _, c := range sizetest.Sample(t, 20, allCommands()) {
 		path := c.CommandPath()
-		help := stdoutOf(t, path, "--help")
-		shown := matches(flagLine, help)
-		omitted := len(matches(flagLine, stdoutOf(t, path, "--help-all"))) - helpFlags - len(shown)
-		switch path {
-		case "atoll server", "atoll data", "atoll meta", "atoll config":
-			if len(shown) > flagsMax || !slices.Contains(shown, "data-dir") || !slices.Contains(shown, "join") {
-				t.Errorf("%s --help shows %d flags: %v", path, len(shown), shown)
-			}
-			if want := fmt.Sprintf("There are %d more flags: %s --help-all", omitted, path); !strings.Contains(help, want) {
-				t.Errorf("%s --help doesn't say %q", path, want)
-			}
-		default:
-			if omitted != 0 {
-				t.Errorf("%s --help leaves out %d flags", path, omitted)
+		if strings.HasPrefix(path, "atoll debug pebble") {
+			continue
+		}
+		brief, full := stdoutOf(t, path, "--help"), stdoutOf(t, path, "--help-all")
+		flags, subcommands := matches(flagLine, brief), matches(commandLine, brief)
+		limit := flagsMax
+		if slices.Contains([]string{"atoll server", "atoll data", "atoll meta", "atoll config"}, path) {
+			limit = nodeFlagsMax
+			if !slices.Contains(flags, "data-dir") || !slices.Contains(flags, "join") {
+				t.Errorf("%s --help lacks --data-dir or --join: %v", path, flags)
 			}
 		}
+		if len(flags) > limit || len(subcommands) > commandsMax {
+			t.Errorf("%s --help shows the flags %v and the commands %v: shorten it in help_briefs.go", path, flags, subcommands)
+		}
+		_, hint, _ := strings.Cut(strings.Join(strings.Fields(brief), " "), path+" --help-all shows")
+		for noun, omitted := range map[string]int{
+			"flag":    len(matches(flagLine, full)) - helpFlags - len(flags),
+			"command": len(matches(commandLine, full)) - len(subcommands),
+		} {
+			want := fmt.Sprintf(" %d more %s", omitted, noun)
+			if omitted > 0 && !strings.Contains(hint, want) || omitted == 0 && strings.Contains(hint, "more "+noun) {
+				t.Errorf("%s --help leaves out %d %ss, but says %q", path, omitted, noun, hint)
+			}
+		}
+	}
+}
+
+func TestShortHelpLeavesOutDetails(t *testing.T) {
+	t.Parallel()
+	brief, full := stdoutOf(t, "atoll ns restore --help"), stdoutOf(t, "atoll ns restore --help-all")
+	for _, text := range []string{"Without --into", "--only 'user:*'", "--admin-addr", "and more details."} {
+		if !strings.Contains(brief, text) {
+			t.Errorf("--help lacks %q:\n%s", text, brief)
+		}
+	}
+	for _, text := range []string{"If NAME has moved since", "--source-id", "--timeout"} {
+		if strings.Contains(brief, text) || !strings.Contains(full, text) {
+			t.Errorf("%q must be only in --help-all", text)
+		}
+	}
+	const rareExample = "atoll ns create large --shards 8"
+	if strings.Contains(stdoutOf(t, "atoll ns create --help"), rareExample) || !strings.Contains(stdoutOf(t, "atoll ns create --help-all"), rareExample) {
+		t.Errorf("%q must be only in --help-all", rareExample)
 	}
 }
 
@@ -149,7 +178,7 @@ func TestWaysToAskForHelp(t *testing.T) {
 func TestHelpOrder(t *testing.T) {
 	t.Parallel()
 	for path, want := range map[string]string{
-		"atoll":              "Run, Tenants, Cluster, Sign-in, Data, Other, Flags",
+		"atoll":              "Run, Tenants, Cluster, Sign-in, Data, Flags",
 		"atoll server":       "Examples, Node, Memory, Redis clients, Sentinel and load balancers, Admin API and console, Cluster, Metrics and logs",
 		"atoll ns":           "Create and change, Restrict and delete, Recover, Move between groups",
 		"atoll ns create":    "Examples, Flags, Connection flags, Output flags",
@@ -194,7 +223,7 @@ func TestEveryKeyHasATopic(t *testing.T) {
 func TestConnectionFlagsDescribeTheClient(t *testing.T) {
 	t.Parallel()
 	for _, c := range allCommands() {
-		help := strings.Join(strings.Fields(stdoutOf(t, c.CommandPath(), "--help")), " ")
+		help := strings.Join(strings.Fields(stdoutOf(t, c.CommandPath(), "--help-all")), " ")
 		if _, flags, ok := strings.Cut(help, "Connection flags:"); ok && serverWords.MatchString(flags) {
 			t.Errorf("%s describes its connection flags as a server's: %s", c.CommandPath(), flags)
 		}

@@ -357,14 +357,14 @@ type verb struct {
 // commandLine matches a command under one of the headings that follow "Usage:" in a help text.
 var commandLine = regexp.MustCompile(`^  [a-z]`)
 
-// verbs lists the commands below path by walking the program's --help output.
+// verbs lists the commands below path by walking the program's --help-all output.
 func verbs(t *testing.T, path string) []verb {
 	t.Helper()
 	var out strings.Builder
-	cmd := cluster.NewCommand(t, append(strings.Fields(path)[1:], "--help")...)
+	cmd := cluster.NewCommand(t, append(strings.Fields(path)[1:], "--help-all")...)
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Run(); err != nil {
-		t.Fatalf("%s --help: %v\n%s", path, err, &out)
+		t.Fatalf("%s --help-all: %v\n%s", path, err, &out)
 	}
 	v, section, usage := verb{path: path}, "", false
 	var below []verb
@@ -375,7 +375,7 @@ func verbs(t *testing.T, path string) []verb {
 			section, usage = line, usage || line == "Usage:"
 		case section == "Examples:" && line != "":
 			v.examples = append(v.examples, strings.TrimSpace(line))
-		case usage && section != "Usage:" && commandLine.MatchString(line):
+		case usage && section != "Usage:" && section != "Aliases:" && commandLine.MatchString(line):
 			if name := strings.Fields(line)[0]; name != "help" {
 				below = append(below, verbs(t, path+" "+name)...)
 			}

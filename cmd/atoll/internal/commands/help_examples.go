@@ -1,11 +1,5 @@
 package commands
 
-import (
-	"strings"
-
-	"github.com/spf13/cobra"
-)
-
 // examples returns the shell examples for the help and manual pages, by command path. A script in
 // integration/operations/testdata/script runs each of them.
 func examples() map[string]string {
@@ -143,15 +137,5 @@ func examples() map[string]string {
 		"debug verify": "atoll debug verify --data-dir /var/lib/atoll",
 		"man":          "atoll man man1",
 		"version":      "atoll version",
-	}
-}
-
-// addExamples sets the help examples of a command and of all its subcommands.
-func addExamples(c *cobra.Command, all map[string]string) {
-	if lines := all[strings.TrimPrefix(c.CommandPath(), "atoll ")]; lines != "" {
-		c.Example = "  " + strings.ReplaceAll(lines, "\n", "\n  ")
-	}
-	for _, sub := range c.Commands() {
-		addExamples(sub, all)
 	}
 }

@@ -3,6 +3,7 @@ package commands
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -35,10 +36,26 @@ func Tree(p *cli.Program) *cobra.Command {
 To try it, start a server, and run the other commands in a second terminal in the same directory:
   atoll server                          # keeps its data in ./atoll-data
   atoll ns create acme                  # creates a tenant, prints its token
-  atoll cli --token TOKEN SET hello 1   # or any Redis client, on port 6379`
+  atoll cli --token TOKEN SET hello 1   # or any Redis client, on port 6379
+
+` + recoveryHelp()
 	root.SetHelpCommandGroupID("Other")
 	root.SetCompletionCommandGroupID("Other")
 	ctl.AddCompletions(p, root)
-	addExamples(root, examples())
+	completeHelp(root, examples(), briefs())
 	return root
+}
+
+// completeHelp gives a command and all its subcommands their examples, and says what their --help shows. Both maps are by command path.
+func completeHelp(c *cobra.Command, examples map[string]string, briefs map[string]help.Brief) {
+	path := strings.TrimPrefix(c.CommandPath(), "atoll ")
+	if lines := examples[path]; lines != "" {
+		c.Example = "  " + strings.ReplaceAll(lines, "\n", "\n  ")
+	}
+	if brief, ok := briefs[path]; ok {
+		help.SetBrief(c, brief)
+	}
+	for _, sub := range c.Commands() {
+		completeHelp(sub, examples, briefs)
+	}
 }

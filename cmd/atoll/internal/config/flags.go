@@ -89,9 +89,9 @@ func (v *flagValue) Type() string { return string(v.key.Kind) }
 
 // AddFlags adds a flag for each of the named configuration keys, and decides how the help lists it.
 //
-// A command that takes a node's whole configuration lists each key as the table says. Any other command shows all its
-// keys. If it calls a node, keys such as data-dir and resp-addr say how to reach that node, and are its connection
-// flags. If it only works on files, they have no topic, like its own flags.
+// A command that takes a node's whole configuration lists each key as the table says. If any other command calls a
+// node, keys such as data-dir and resp-addr say how to reach that node. They are its connection flags, of which --help
+// shows the addresses and the token. If it only works on files, its keys have no topic, like its own flags.
 func AddFlags(flags *pflag.FlagSet, names []string) {
 	configuresNode := !slices.ContainsFunc(NodeKeys(), func(name string) bool { return !slices.Contains(names, name) })
 	callsNode := slices.ContainsFunc(names, func(name string) bool { return name == "timeout" || name == "token" || name == "probe-addr" })
@@ -100,11 +100,12 @@ func AddFlags(flags *pflag.FlagSet, names []string) {
 		if !ok {
 			panic("no config key " + name)
 		}
-		k.Common = k.Common || !configuresNode
 		switch {
 		case configuresNode, k.Topic == TopicOutput:
 		case callsNode:
-			k.Topic, k.Help = TopicConnection, cmp.Or(k.clientHelp, k.Help)
+			k.Topic = TopicConnection
+			k.Help = cmp.Or(k.clientHelp, k.Help)
+			k.Common = slices.Contains([]string{"admin-addr", "resp-addr", "http-addr", "probe-addr", "token"}, name)
 		default:
 			k.Topic = ""
 		}

@@ -92,8 +92,8 @@ var table = []Key{
 	{Name: "bootstrap-expect", Topic: TopicCluster, Kind: kindInt, Default: "0", Min: "0", max: "9", Help: "odd number of metadata nodes that found a new cluster, once all of them answer and are empty; needs cluster-secret; 0 means that a node with join never founds one"},
 	{Name: "admin-token-file", Topic: TopicAdmin, Kind: kindText, Help: "file that contains the first admin token of a new cluster, 16 to 512 bytes; a new data directory gets a copy as admin-token; a cluster that exists ignores it"},
 	{Name: "group", Topic: TopicCluster, Kind: kindInt, Default: "0", Min: "0", max: "1000000", Help: "id of the group that this data node joins; 0 means the group of its data directory or its invitation, or else group 1"},
-	{Name: "discard-data", Topic: TopicReplication, Kind: kindBool, Default: "false", Help: "discard this node's data if it belongs to a different history than the cluster's"},
-	{Name: "begin-empty", Topic: TopicReplication, Kind: kindBool, Default: "false", Help: "start a new, empty history if this node is the primary and its disk is empty; the data that it held is lost"},
+	{Name: "discard-data", Topic: TopicReplication, Kind: kindBool, Default: "false", Help: "discard this node's data if it is from another cluster, or from another log than its group's"},
+	{Name: "begin-empty", Topic: TopicReplication, Kind: kindBool, Default: "false", Help: "continue without data if this node is the primary and its disk is empty; the data that it held is lost"},
 	{Name: "join-token", Topic: TopicCluster, Common: true, Kind: kindText, secret: true, Help: "join token from atoll node invite, needed the first time a node starts with join; prefer the environment variable or a file, since other users can see command lines"},
 	{Name: "join-token-file", Topic: TopicCluster, Kind: kindText, Help: "file that contains the join token; used if join-token is not set or is rejected"},
 	{Name: "from", Topic: TopicBackup, Kind: kindText, Help: "backup destination or save directory (BGSAVE writes them to <data-dir>/data/saves) to restore at the first start on an empty data directory; atoll server starts a new cluster with its namespaces, tokens and data, and atoll data adds the data of its group to such a cluster; the source is never modified"},
@@ -159,7 +159,7 @@ var table = []Key{
 	{Name: "ca", Topic: TopicConnection, Kind: kindText, Help: "PEM file of the CAs that verify the admin API's certificate, if admin-addr is an https URL, and the certificate at resp-tls-addr; defaults to the system's CAs"},
 	{Name: "token", Topic: TopicConnection, Kind: kindText, secret: true, Help: "token to sign in with, usually an admin's; prefer the environment variable, since other users can see command lines; defaults to the session of atoll login, or else to the contents of <data-dir>/admin-token"},
 	{Name: "output", Topic: TopicOutput, Common: true, Kind: kindEnum, Default: "table", Choices: []string{"table", "json", "yaml"}, Help: "output format"},
-	{Name: "timeout", Topic: TopicConnection, Kind: kindDuration, Default: "45s", Min: "1ms", max: "1h", Help: "timeout of the command; the cluster itself aborts a promotion after 30s"},
+	{Name: "timeout", Topic: TopicConnection, Kind: kindDuration, Default: "45s", Min: "1ms", max: "1h", Help: "timeout of the command; the cluster itself aborts a switchover after 30s"},
 	{Name: "wait", Topic: TopicConnection, Kind: kindDuration, Default: "5s", Min: "0s", max: "60s", Help: "how long a change waits for every live data node to apply it, even beyond --timeout; 0s doesn't wait"},
 }
 

@@ -18,13 +18,14 @@ const (
 )
 
 // SetTopic lists a flag that is not a configuration key with the keys of a topic, instead of the command's own flags.
+// Only --help-all shows it.
 func SetTopic(flags *pflag.FlagSet, name string, topic config.Topic) {
 	if err := flags.SetAnnotation(name, topicAnnotation, []string{string(topic)}); err != nil {
 		panic(err) // The flag doesn't exist.
 	}
 }
 
-// flagRows returns the flags that a command's help shows, and the number of configuration keys that it leaves out.
+// flagRows returns the flags that a command's help shows, and the number that it leaves out.
 func flagRows(c *cobra.Command, all bool) (rows []row, omitted int) {
 	var flags []*pflag.Flag
 	c.Flags().VisitAll(func(f *pflag.Flag) { flags = append(flags, f) })
@@ -42,9 +43,9 @@ func flagRows(c *cobra.Command, all bool) (rows []row, omitted int) {
 
 	for _, topic := range slices.Concat([]config.Topic{ownTopic}, config.Topics(), []config.Topic{helpTopic}) {
 		for _, f := range flags {
-			switch key, isKey := config.KeyOf(f); {
+			switch {
 			case f.Hidden, topicOf(f) != topic, topic == helpTopic && !all:
-			case isKey && !key.Common && !all:
+			case !all && !isCommonFlag(c, f):
 				omitted++
 			default:
 				rows = append(rows, flagRow(topic, f))
@@ -52,6 +53,19 @@ func flagRows(c *cobra.Command, all bool) (rows []row, omitted int) {
 		}
 	}
 	return rows, omitted
+}
+
+// isCommonFlag reports whether a command's --help shows one of its flags.
+func isCommonFlag(c *cobra.Command, f *pflag.Flag) bool {
+	listed := strings.Fields(c.Annotations[flagsAnnotation])
+	if slices.Contains(listed, f.Name) {
+		return true
+	}
+	if topicOf(f) == ownTopic {
+		return len(listed) == 0
+	}
+	key, _ := config.KeyOf(f)
+	return key.Common
 }
 
 // topicOf returns the heading of a flag.

@@ -1,5 +1,5 @@
 // Package help prints --help and --help-all. Both list commands and flags under headings, with the common ones first.
-// The --help of a command that takes a node's configuration leaves out the keys that few people need.
+// --help shows only what most people use, which a command's Brief and each configuration key's Common field say.
 //
 // No flag or command is marked as hidden, because cobra would then also drop it from manual pages and shell completion.
 package help
@@ -18,15 +18,19 @@ import (
 // The annotations that this package sets on commands and flags.
 const (
 	positionAnnotation = "atoll-position" // A command's position in its parent's help, counted from 1.
-	briefAnnotation    = "atoll-brief"    // A command's description without its details.
 	topicAnnotation    = "atoll-topic"    // The topic of a flag that is not a configuration key.
+
+	// The fields of a command's Brief.
+	paragraphsAnnotation = "atoll-brief-paragraphs"
+	flagsAnnotation      = "atoll-brief-flags"
+	commandsAnnotation   = "atoll-brief-commands"
 )
 
 // Install makes root and all its subcommands accept --help-all, and print their help with this package.
 func Install(root *cobra.Command) {
 	flags := root.PersistentFlags()
-	brief := flags.BoolP("help", "h", false, "show the help, with the flags that most people need")
-	all := flags.Bool("help-all", false, "show the help, with all flags")
+	brief := flags.BoolP("help", "h", false, "show the help, with what most people need")
+	all := flags.Bool("help-all", false, "show the help, with all commands, flags and details")
 	f := flags.Lookup("help-all")
 	f.Value = helpAllFlag{f.Value, brief}
 	root.SetHelpFunc(func(c *cobra.Command, _ []string) {
@@ -72,12 +76,6 @@ func AddCommands(parent *cobra.Command, commands ...*cobra.Command) {
 	}
 }
 
-// AddDetails appends paragraphs to a command's description that only --help-all and the manual page show.
-func AddDetails(c *cobra.Command, details string) {
-	annotate(c, briefAnnotation, c.Long)
-	c.Long += "\n\n" + details
-}
-
 func annotate(c *cobra.Command, name, value string) {
 	if c.Annotations == nil {
 		c.Annotations = map[string]string{}
@@ -88,11 +86,8 @@ func annotate(c *cobra.Command, name, value string) {
 // render returns a command's help, in lines of at most width columns. Usage lines and examples are never wrapped.
 func render(c *cobra.Command, all bool, width int) string {
 	p := &page{width: width}
-	description := cmp.Or(c.Long, c.Short)
-	if !all {
-		description = cmp.Or(c.Annotations[briefAnnotation], description)
-	}
-	p.writeText(description)
+	text, shortened := description(c, all)
+	p.writeText(text)
 	p.WriteString("\nUsage:\n")
 	if !c.HasAvailableSubCommands() || c.Flags().Lookup("data-dir") != nil { // Of the parents, only atoll meta does something by itself.
 		p.WriteString("  " + c.UseLine() + "\n")
@@ -103,16 +98,17 @@ func render(c *cobra.Command, all bool, width int) string {
 	if all && len(c.Aliases) > 0 {
 		p.WriteString("\nAliases:\n  " + strings.Join(c.Aliases, ", ") + "\n")
 	}
-	if c.HasExample() {
-		p.WriteString("\nExamples:\n" + c.Example + "\n")
+	if lines := examples(c, all); lines != "" {
+		p.WriteString("\nExamples:\n" + lines + "\n")
 	}
-	p.writeRows(commandRows(c))
-	flags, omitted := flagRows(c, all)
+	commands, omittedCommands := commandRows(c, all)
+	p.writeRows(commands)
+	flags, omittedFlags := flagRows(c, all)
 	p.writeRows(flags)
 
 	var hints []string
-	if omitted > 0 {
-		hints = append(hints, fmt.Sprintf("There are %d more flags: %s --help-all shows them.", omitted, c.CommandPath()))
+	if rest := describeOmitted(omittedCommands, omittedFlags, shortened); rest != "" {
+		hints = append(hints, c.CommandPath()+" --help-all shows "+rest+".")
 	}
 	if c.HasAvailableSubCommands() {
 		hints = append(hints, c.CommandPath()+" COMMAND --help describes a command.")
@@ -121,13 +117,36 @@ func render(c *cobra.Command, all bool, width int) string {
 		hints = append(hints, "The manual begins at docs/README.md, in the source or in /usr/share/doc/atoll.")
 	}
 	if len(hints) > 0 {
-		p.WriteString("\n" + strings.Join(hints, "\n") + "\n")
+		p.WriteString("\n")
+	}
+	for _, hint := range hints {
+		p.writeText(hint)
 	}
 	return p.String()
 }
 
-// commandRows returns the subcommands in the order of AddCommands. Those that cobra or Pebble added follow by name.
-func commandRows(parent *cobra.Command) (rows []row) {
+// describeOmitted names what --help has left out, as in "3 more flags and more details". It returns "" if that is nothing.
+func describeOmitted(commands, flags int, details bool) string {
+	var parts []string
+	count := func(n int, noun string) {
+		switch {
+		case n == 1:
+			parts = append(parts, "1 more "+noun)
+		case n > 1:
+			parts = append(parts, fmt.Sprintf("%d more %ss", n, noun))
+		}
+	}
+	count(commands, "command")
+	count(flags, "flag")
+	if details {
+		parts = append(parts, "more details")
+	}
+	return strings.Join(parts, " and ")
+}
+
+// commandRows returns the subcommands that a command's help shows, and the number that it leaves out. They are in the order of
+// AddCommands. Those that cobra or Pebble added follow by name.
+func commandRows(parent *cobra.Command, all bool) (rows []row, omitted int) {
 	commands := slices.Clone(parent.Commands())
 	position := func(c *cobra.Command) int {
 		n, _ := strconv.Atoi(c.Annotations[positionAnnotation])
@@ -135,9 +154,13 @@ func commandRows(parent *cobra.Command) (rows []row) {
 	}
 	slices.SortStableFunc(commands, func(a, b *cobra.Command) int { return position(a) - position(b) })
 	for _, c := range commands {
-		if c.IsAvailableCommand() || c.Name() == "help" {
+		switch {
+		case !c.IsAvailableCommand() && c.Name() != "help":
+		case all || isCommonCommand(parent, c):
 			rows = append(rows, row{cmp.Or(c.GroupID, "Commands"), "  " + c.Name(), c.Short})
+		default:
+			omitted++
 		}
 	}
-	return rows
+	return rows, omitted
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
-	"github.com/atolldb/atoll/cmd/atoll/internal/help"
 	"github.com/atolldb/atoll/internal/host/machine"
 )
 
@@ -20,8 +19,9 @@ func Command(p *cli.Program) *cobra.Command {
 	c.Long = c.Short + `.
 
 It needs no flags, and then listens only on this machine. Each flag is also an environment variable (ATOLL_DATA_DIR)
-and a key of the --config file. To start from a backup, see --from in --help-all.`
-	help.AddDetails(c, `With --from, it starts a new cluster on an empty data directory, with the namespaces, tokens and data of a backup
+and a key of the --config file. To start from a backup, see --from in --help-all.
+
+With --from, it starts a new cluster on an empty data directory, with the namespaces, tokens and data of a backup
 destination or a save. A destination is restored as by backup fetch: to the end of its archived log, or to --from-at.
 BGSAVE writes saves to DATA-DIR/data/saves. The source is verified, and never modified.
 
@@ -30,7 +30,7 @@ the restored time work, even if they were revoked later. A new admin token is wr
 same --from: they continue with the data directory's current contents.
 
 If the cluster had several groups, the log begins with a plan for all of them, and this process has group 1. Start every
-other data node with --from too: the cluster gives it a group, and the point in time.`)
+other data node with --from too: the cluster gives it a group, and the point in time.`
 	return c
 }
 
