@@ -158,7 +158,10 @@ func TestRulesCanFail(t *testing.T) {
 		{"pages", "README.md", strings.Repeat("\n", readmeLinesMax+1), "lines, above"},
 		{"pages", "README.md", strings.Repeat("\n", readmeLinesMax), ""},
 		{"pages", indexPage, strings.Repeat("a\n", manualWordsMax), ""},
-		{"pages", indexPage, strings.Repeat("a\n", manualWordsMax+1), "words, above"},
+		{"pages", indexPage, strings.Repeat("a\n", manualWordsMax+1), "the manual has"},
+		{"pages", "docs/reference/a.md", strings.Repeat("a\n", referenceWordsMax+1), "the reference has"},
+		{"pages", "rpc/DESIGN.md", strings.Repeat("a\n", markdownWordsMax), ""},
+		{"pages", "rpc/DESIGN.md", strings.Repeat("a\n", markdownWordsMax+1), "all Markdown has"},
 		{"pages", "docs/reference/a.md", "", "doesn't link to docs/reference/a.md"},
 		{"pages", "docs/contributing/a.md", strings.Repeat("a\n", manualWordsMax+1), ""},
 

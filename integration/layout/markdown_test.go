@@ -15,30 +15,40 @@ import (
 
 const (
 	readmeLinesMax = 100
-	manualWordsMax = 26000
 	indexPage      = "docs/README.md"
+
+	// The most words, as wc -w counts them. New text must replace old: don't raise these.
+	manualWordsMax    = 25000
+	referenceWordsMax = 53000
+	markdownWordsMax  = 115000
 )
 
-// checkPages limits the length of the README and of the manual, whose details belong in docs/reference. It also requires that the index
-// links to every page of both, so that each is two links away from the README.
+// checkPages limits the length of the README, the manual, the reference and all pages together. It also requires that the index links to
+// every page of the manual and the reference, so that each is two links away from the README.
 func checkPages(t *tree) (bad []string) {
 	if lines := bytes.Count(t.pages["README.md"], []byte("\n")); lines > readmeLinesMax {
 		bad = append(bad, fmt.Sprintf("README.md: %d lines, above %d", lines, readmeLinesMax))
 	}
-	words := 0
+	total := 0
+	wordsIn := map[string]int{} // By folder.
 	for _, name := range slices.Sorted(maps.Keys(t.pages)) {
 		folder := path.Dir(name)
-		if folder == "docs" {
-			words += len(bytes.Fields(t.pages[name]))
-		}
+		words := len(bytes.Fields(t.pages[name]))
+		total += words
+		wordsIn[folder] += words
 		if (folder == "docs" || folder == "docs/reference") && name != indexPage &&
 			!slices.Contains(linksOf(t.pages[indexPage]), strings.TrimPrefix(name, "docs/")) {
 			bad = append(bad, fmt.Sprintf("%s doesn't link to %s", indexPage, name))
 		}
 	}
-	if words > manualWordsMax {
-		bad = append(bad, fmt.Sprintf("the manual has %d words, above %d", words, manualWordsMax))
+	limit := func(part string, words, wordsMax int) {
+		if words > wordsMax {
+			bad = append(bad, fmt.Sprintf("%s has %d words, above %d: delete as much as you add", part, words, wordsMax))
+		}
 	}
+	limit("the manual", wordsIn["docs"], manualWordsMax)
+	limit("the reference", wordsIn["docs/reference"], referenceWordsMax)
+	limit("all Markdown", total, markdownWordsMax)
 	return bad
 }
 
