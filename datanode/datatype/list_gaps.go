@@ -31,6 +31,7 @@ import (
 
 const (
 	// gapsMax is the most gaps that a list has. Each adds about 4 bytes to the key row, which every push and pop writes.
+	// Moving fewer rows to close a gap leaves more gaps to search across, and makes LREM no faster.
 	gapsMax = 64
 	// gapIndexesPerElement is the number of indexes that a new gap gets for each element that was moved to make it. It is
 	// small, so that indexes stay near store.ListHead, where the store's caches recognize them as those of a list.

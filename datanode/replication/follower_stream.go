@@ -18,6 +18,9 @@ import (
 
 // receiver is the replica's end of one log stream. One goroutine appends the entries to the log, and acknowledges them. Another, the
 // applier, applies them once they are committed and this node has the metadata view that they need.
+//
+// Reading the socket with a blocking call and applying at most every 2 ms would make replicated writes up to 9% faster, but would
+// need a spare Go processor and make replicas staler.
 type receiver struct {
 	f      *follower
 	stream sourceStream
