@@ -81,6 +81,7 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 
+# An upgrade replaces one pod of each StatefulSet at a time, so a metadata pod and one pod of every group can be down together.
 # The steps of stopping a pod. The grace period is their sum, plus 30 seconds for the switchover and for closing the store.
 shutdown:
   safeWaitSeconds: 60 # longest wait until stopping costs neither a quorum nor min-insync
