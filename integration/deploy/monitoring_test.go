@@ -144,8 +144,16 @@ func TestDocumentedMetricsExist(t *testing.T) {
 	m.server.MustCLI("ns", "create", "sharded", "--shards", "2")
 	m.server.StartDataNode("--region", "west").WaitReady()
 	told := map[string]string{}
-	for _, line := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (\\w+) ").FindAllStringSubmatch(cluster.ReadText("../../docs/reference/metrics.md"), -1) {
-		told[line[1]] = line[2]
+	for _, line := range regexp.MustCompile("(?m)^\\| `(\\w+)").FindAllStringSubmatch(cluster.ReadText("../../docs/reference/metrics.md"), -1) {
+		// The page gives the kinds by this rule.
+		switch name := line[1]; {
+		case strings.HasSuffix(name, "_total"):
+			told[name] = "counter"
+		case strings.HasSuffix(name, "_duration_seconds"):
+			told[name] = "histogram"
+		default:
+			told[name] = "gauge"
+		}
 	}
 	var served map[string]string
 	// The metrics of followers, groups and backups appear a little later.
