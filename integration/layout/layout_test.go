@@ -170,6 +170,7 @@ func TestRulesCanFail(t *testing.T) {
 		{"links", "docs/a.md", "[b]: b.md", "docs/b.md: no such file"},
 		{"links", "docs/a.md", "# One `--two`, (three)!\n[x](#one---two-three) [y](../docs/a.md#one---two-three) [z](../docs)", ""},
 		{"links", "docs/a.md", "# One\n## One\n[x](#one-1)", ""},
+		{"links", "docs/a.md", `<a id="one"></a><a id="two"></a> [x](#two) [y](#three)`, "no heading #three"},
 		{"links", "docs/a.md", "# One\n[x](#one-1)", "no heading #one-1 in docs/a.md"},
 		{"links", "docs/a.md", "# One\n```sh\n# two\n```\n[x](#two)", "no heading #two"},
 		{"links", "docs/a.md", "[x](https://example.com/a.md#b) `[y](b.md)`\n```\n[z](b.md)\n```\n", ""},

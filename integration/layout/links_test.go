@@ -25,6 +25,7 @@ const (
 var (
 	inlineCode = regexp.MustCompile("`[^`]+`")
 	pageLink   = regexp.MustCompile(`\]\(\s*([^()\s]+)(?:\s+"[^"]*")?\s*\)|(?m:^\[[^\]]+\]:\s*(\S+))`)
+	htmlAnchor = regexp.MustCompile(`<a id="([^"]+)">`)
 	linkText   = regexp.MustCompile(`\[([^\]]*)\]\([^)]*\)`)
 	pageName   = regexp.MustCompile(`[\w:/.-]*\w\.md\b(?:#[\w-]+)?`)
 )
@@ -148,7 +149,7 @@ func pageNamesIn(text string) []string {
 	return pageName.FindAllString(text, -1)
 }
 
-// outsideBlocks returns a page's text without its code blocks, and the anchors of its headings.
+// outsideBlocks returns a page's text without its code blocks, and the anchors of its headings and <a id> elements.
 func outsideBlocks(page []byte) (text string, anchors map[string]bool) {
 	var b strings.Builder
 	anchors = map[string]bool{}
@@ -162,6 +163,9 @@ func outsideBlocks(page []byte) (text string, anchors map[string]bool) {
 			continue
 		}
 		b.WriteString(line)
+		for _, m := range htmlAnchor.FindAllStringSubmatch(line, -1) {
+			anchors[m[1]] = true
+		}
 		if title := strings.TrimLeft(line, "#"); title != line && strings.HasPrefix(title, " ") {
 			first := anchorOf(title)
 			anchor := first
