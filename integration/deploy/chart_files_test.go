@@ -17,6 +17,6 @@ func TestChartIsSelfContained(t *testing.T) {
 		return err
 	}))
 	if cluster.ReadText("../../deploy/helm/files/alerts.yml") != cluster.ReadText(alertsFile) {
-		t.Error("the chart's alerts are out of date: cp deploy/prometheus/alerts.yml deploy/helm/files/")
+		t.Error("the chart's alerts are out of date: go test ./metadata/internal/diagnosis/trouble -update")
 	}
 }

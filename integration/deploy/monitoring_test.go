@@ -218,29 +218,6 @@ func TestDashboardCoversOperations(t *testing.T) {
 	}
 }
 
-// TestRunbooks checks that every alert links to its own runbook, and that every runbook belongs to an alert.
-func TestRunbooks(t *testing.T) {
-	const page = "docs/reference/alerts.md"
-	var alerts, runbooks []string
-	for _, a := range readAlerts(t) {
-		alerts = append(alerts, a.Alert)
-		want := "https://github.com/atolldb/atoll/blob/main/" + page + "#" + strings.ToLower(a.Alert)
-		if got := a.Annotations["runbook_url"]; got != want {
-			t.Errorf("%s has the runbook_url %q, want %s", a.Alert, got, want)
-		}
-	}
-	for line := range strings.Lines(cluster.ReadText("../../" + page)) {
-		if name, ok := strings.CutPrefix(line, "### "); ok {
-			runbooks = append(runbooks, strings.TrimSpace(name))
-		}
-	}
-	slices.Sort(alerts)
-	slices.Sort(runbooks)
-	if !slices.Equal(alerts, runbooks) {
-		t.Errorf("the alerts are\n%q\nand %s has runbooks for\n%q", alerts, page, runbooks)
-	}
-}
-
 // prometheus is a real Prometheus that scrapes a cluster.
 type prometheus struct {
 	t    *testing.T

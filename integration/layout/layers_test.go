@@ -58,7 +58,7 @@ var layers = []layer{
 		"metadata/internal/region/...", "metadata/internal/signin/...",
 	}},
 	{"metadata/internal/console/...", []string{ // It is only a client of the admin API.
-		"rpc/adminapi", "rpc/audit", "rpc/atollpb", "metadata/internal/diagnosis/subject",
+		"rpc/adminapi", "rpc/audit", "rpc/atollpb", "metadata/internal/diagnosis/subject", "metadata/internal/diagnosis/trouble",
 	}},
 	{"metadata", []string{"rpc/...", "raftfsm", "metadata/..."}},
 

@@ -7,41 +7,14 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// remedy is a form that does what a problem's action advises.
-type remedy struct {
-	label string
-	path  string // That of a Route.
-}
-
-// remedies returns the forms for each code of a problem. The console has none for the other codes.
-func remedies() map[string][]remedy {
-	const one = "/namespaces/{name}"
-	backUp, cancelMove := remedy{"Back up now", "/backups/run"}, remedy{"Cancel the move", one + "/move/cancel"}
-	limits := remedy{"Change limits", one + "/limits"}
-	return map[string][]remedy{
-		"backup_failing":           {backUp, {"Change the destination", "/backups/schedule"}},
-		"backup_overdue":           {backUp},
-		"backup_damaged":           {backUp},
-		"backup_unprunable":        {backUp},
-		"namespace_at_limit":       {limits},
-		"namespace_dominates_node": {{"Limit its execution time", limits.path}},
-		"namespace_conflict":       {{"Suspend the namespace", one + "/suspend"}},
-		"shard_at_limit":           {limits},
-		"shard_large":              {{"Move the shard", one + "/move"}},
-		"shard_busy":               {{"Move the shard", one + "/move"}},
-		"move_failed":              {{"Move again", one + "/move"}, cancelMove},
-		"move_behind":              {{"Limit its writes", limits.path}, cancelMove},
-		"move_blocked":             {cancelMove},
-	}
-}
-
-// operation returns the API operation that the form needs, or "" if its path is not that of a route.
-func (m remedy) operation() string {
+// operationOf returns the API operation that a form needs, or "" if its path is not that of a route.
+func operationOf(form trouble.Form) string {
 	routes := Routes()
-	if i := slices.IndexFunc(routes, func(route Route) bool { return route.Path == m.path }); i >= 0 {
+	if i := slices.IndexFunc(routes, func(route Route) bool { return route.Path == form.Path }); i >= 0 {
 		return routes[i].Operation
 	}
 	return ""
@@ -59,7 +32,7 @@ type problemRow struct {
 	adminapi.ClusterProblem
 	Namespace, Node string // The name of the subject, if it is one of these.
 	Shard           string // The id of the namespace's shard, if that is the subject.
-	Forms           []link // The remedies that the user may use.
+	Forms           []link // The forms that the user may use.
 }
 
 func loadVerdict(ctx context.Context, r *request) (verdict, error) {
@@ -67,7 +40,7 @@ func loadVerdict(ctx context.Context, r *request) (verdict, error) {
 	if err != nil {
 		return verdict{}, err
 	}
-	out, byCode := verdict{Verdict: diagnosis.Verdict}, remedies()
+	out := verdict{Verdict: diagnosis.Verdict}
 	callers := map[string]*adminapi.Caller{"": r.Caller} // By namespace, because the user's rights may differ between them.
 	for _, p := range diagnosis.Problems {
 		row := problemRow{ClusterProblem: p}
@@ -81,7 +54,7 @@ func loadVerdict(ctx context.Context, r *request) (verdict, error) {
 		case subject.KindDataNode:
 			row.Node = about.Name
 		}
-		for _, m := range byCode[p.Code] {
+		for _, form := range trouble.Forms(p.Code) {
 			if p.Subject == "" { // The entry only counts the problems that are not listed.
 				break
 			}
@@ -92,13 +65,13 @@ func loadVerdict(ctx context.Context, r *request) (verdict, error) {
 				}
 				callers[row.Namespace] = &caller
 			}
-			if slices.Contains(callers[row.Namespace].Operations, m.operation()) {
-				path := strings.Replace(m.path, "{name}", row.Namespace, 1) // A name has no slashes.
+			if slices.Contains(callers[row.Namespace].Operations, operationOf(form)) {
+				path := strings.Replace(form.Path, "{name}", row.Namespace, 1) // A name has no slashes.
 				to := r.console.url(strings.Split(path, "/")[1:]...)
 				if row.Shard != "" {
 					to += "?shard=" + row.Shard
 				}
-				row.Forms = append(row.Forms, link{m.label, to})
+				row.Forms = append(row.Forms, link{form.Label, to})
 			}
 		}
 		out.Problems = append(out.Problems, row)

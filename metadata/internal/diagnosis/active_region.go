@@ -7,7 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/internal/cluster/region"
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
-	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )
@@ -48,7 +48,7 @@ func (f *finder) checkVoterDisks() (stalled bool) {
 	}
 	successor := f.metadataNode(f.Voters[i].ID)
 	f.stalledRegion = stalledRegion
-	f.addProblem(diskStalled, subject.Region(stalledRegion),
+	f.addProblem(trouble.DiskStalled, subject.Region(stalledRegion),
 		"can't commit a change, a failover or a switch, because the disks of these metadata nodes don't work: "+strings.Join(faulty, ", "),
 		fmt.Sprintf("check their volumes: the region recovers by itself with them. If the region is lost, run atoll region promote --accept-loss --admin-addr %s, "+
 			"which makes region %s active without the writes that have not reached it", successor.GetHttpAddr(), regionOf(successor.GetId())))
@@ -62,7 +62,7 @@ func (f *finder) deferToStalledRegion() {
 		return
 	}
 	for i, p := range f.found {
-		if p.Severity == adminapi.SeverityCritical && p.Code != diskStalled.Code {
+		if p.isCritical() && p.kind != trouble.DiskStalled {
 			f.found[i].action = "first see the problem disk_stalled of region " + f.stalledRegion
 		}
 	}
@@ -89,7 +89,7 @@ func (f *finder) checkGroupDisks(g *atollpb.Group) {
 		return
 	}
 	if successor := f.newestNode(g, record); successor != "" {
-		f.addProblem(diskStalled, subject.Group(g.Id), "takes no writes, because none of its nodes in the active region has a working disk",
+		f.addProblem(trouble.DiskStalled, subject.Group(g.Id), "takes no writes, because none of its nodes in the active region has a working disk",
 			fmt.Sprintf("check their volumes: the group recovers by itself with them. If those disks are lost, run atoll group set-primary %d %s --accept-loss --insist, "+
 				"which continues on that standby without the writes that have not reached it", g.Id, successor))
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -31,22 +32,21 @@ func (f *finder) checkVoters() {
 		}
 		switch {
 		case v.Silent > 0:
-			f.addProblem(metadataNodeDown, about, "has not answered the leader for "+rounded(v.Silent), restart)
+			f.addProblem(trouble.MetadataNodeDown, about, "has not answered the leader for "+rounded(v.Silent), restart)
 		case !v.Reached:
-			f.addProblem(metadataNodeDown, about, "does not answer", restart)
+			f.addProblem(trouble.MetadataNodeDown, about, "does not answer", restart)
 		case v.Health == nil:
-			f.addProblem(notReported, about, "runs an earlier release, which does not report its disk and certificates", "upgrade it")
+			f.addProblem(trouble.NotReported, about, "runs an earlier release, which does not report its disk and certificates", "upgrade it")
 		case v.Health.Stopped != "":
-			f.addProblem(metadataNodeDown, about, "is out of service: "+v.Health.Stopped,
+			f.addProblem(trouble.MetadataNodeDown, about, "is out of service: "+v.Health.Stopped,
 				"read its log and check the volume of its --data-dir; it returns by itself when its disk responds again, and needs a restart after other faults")
 		case v.Health.DiskFull:
-			f.addProblem(metadataDiskFull, about, "its disk is full, so it can't store changes", "grow the volume of its --data-dir, or free space there")
+			f.addGeneralProblem(trouble.MetadataDiskFull, about, "its disk is full, so it can't store changes")
 		}
 		f.checkCertificates(about, v.Health.GetCertificates())
 	}
 	if len(f.votingNodes()) == 2 && !f.isSwitchingRegions() {
-		f.addProblem(twoMetadataNodes, subject.Cluster(), "there are two metadata nodes, and the loss of either stops changes and failovers",
-			"add a third (atoll node invite --role meta), or remove one (atoll meta remove)")
+		f.addGeneralProblem(trouble.TwoMetadataNodes, subject.Cluster(), "there are two metadata nodes, and the loss of either stops changes and failovers")
 	}
 }
 
@@ -68,9 +68,9 @@ func (f *finder) checkCertificates(about subject.Ref, list []*atollpb.Certificat
 func (f *finder) checkExpiry(about subject.Ref, what string, notAfter time.Time, notice time.Duration, action string) {
 	switch left := notAfter.Sub(f.Now); {
 	case left < 0:
-		f.addProblem(certificateExpired, about, what+" expired "+rounded(-left)+" ago", action)
+		f.addProblem(trouble.CertificateExpired, about, what+" expired "+rounded(-left)+" ago", action)
 	case left < notice:
-		f.addProblem(certificateExpires, about, what+" expires in "+rounded(left), action)
+		f.addProblem(trouble.CertificateExpires, about, what+" expires in "+rounded(left), action)
 	}
 }
 
@@ -80,15 +80,15 @@ func (f *finder) checkAuthority() {
 		return
 	}
 	if a.Next != nil {
-		f.addProblem(authorityRotation, subject.Cluster(), "the certificate authority is being replaced, and the old one is still trusted",
+		f.addProblem(trouble.AuthorityRotation, subject.Cluster(), "the certificate authority is being replaced, and the old one is still trusted",
 			"atoll tls show lists the nodes that have yet to renew; then run atoll tls finish")
 	}
 	cert, err := x509.ParseCertificate(a.Cert)
 	if err != nil {
-		f.addProblem(notReported, subject.Cluster(), "the certificate authority can't be read: "+err.Error(), "see atoll tls show")
+		f.addProblem(trouble.NotReported, subject.Cluster(), "the certificate authority can't be read: "+err.Error(), "see atoll tls show")
 		return
 	}
-	f.checkExpiry(subject.Cluster(), "the certificate authority", cert.NotAfter, authorityNotice, "run atoll tls renew, then atoll tls finish")
+	f.checkExpiry(subject.Cluster(), "the certificate authority", cert.NotAfter, authorityNotice, trouble.AuthorityRotation.Action())
 }
 
 func (f *finder) isUpgradeHeld() bool {
@@ -103,7 +103,7 @@ func (f *finder) checkUpgrade() {
 	held := f.isUpgradeHeld()
 	if len(f.Behind) == 0 {
 		if held {
-			f.addProblem(upgradePending, subject.Cluster(), fmt.Sprintf("the upgrade is held at format version %d: all nodes are upgraded, and can still return to the earlier release", f.State.Format()),
+			f.addProblem(trouble.UpgradePending, subject.Cluster(), fmt.Sprintf("the upgrade is held at format version %d: all nodes are upgraded, and can still return to the earlier release", f.State.Format()),
 				"run atoll upgrade finish, which can't be undone: newer features are refused until then")
 		}
 		return
@@ -118,6 +118,6 @@ func (f *finder) checkUpgrade() {
 	if held {
 		afterwards = "the upgrade is held, so run atoll upgrade finish afterwards"
 	}
-	f.addProblem(upgradePending, subject.Cluster(), fmt.Sprintf("the cluster stays at format version %d because these nodes are down or run an earlier release: %s", f.State.Format(), strings.Join(ids, ", ")),
+	f.addProblem(trouble.UpgradePending, subject.Cluster(), fmt.Sprintf("the cluster stays at format version %d because these nodes are down or run an earlier release: %s", f.State.Format(), strings.Join(ids, ", ")),
 		"upgrade, start or remove these nodes: newer features are refused until then; "+afterwards)
 }

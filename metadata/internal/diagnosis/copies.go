@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/raftfsm"
 )
 
@@ -29,13 +30,13 @@ func (f *finder) checkNamespaceCopies(s raftfsm.Shard) {
 	switch automatic := control.PlanRestored(s, c); {
 	case c.Adopting, automatic != nil && !c.Refused:
 	case automatic != nil:
-		f.addProblem(namespaceRefused, about, fmt.Sprintf("%s; group %d has the newest complete copy", refused, automatic.Group), "wait a few seconds: the metadata leader assigns it to that group")
+		f.addProblem(trouble.NamespaceRefused, about, fmt.Sprintf("%s; group %d has the newest complete copy", refused, automatic.Group), "wait a few seconds: the metadata leader assigns it to that group")
 	case slices.Contains(missing, owner):
 		if len(c.Stray) > 0 {
-			f.addProblem(strayCopy, about, fmt.Sprintf("is in group %d, and the groups %v keep copies that may be the only ones%s", owner, c.Stray, unknown), bringBack)
+			f.addProblem(trouble.StrayCopy, about, fmt.Sprintf("is in group %d, and the groups %v keep copies that may be the only ones%s", owner, c.Stray, unknown), bringBack)
 		}
 	case c.Refused && len(missing) > 0:
-		f.addProblem(namespaceRefused, about, refused+", and another group may have the newest copy"+unknown, bringBack)
+		f.addProblem(trouble.NamespaceRefused, about, refused+", and another group may have the newest copy"+unknown, bringBack)
 	case c.HasChildren:
 		f.reportChildren(s, c, unknown)
 	case conflict != nil:
@@ -43,21 +44,21 @@ func (f *finder) checkNamespaceCopies(s raftfsm.Shard) {
 		for _, g := range conflict {
 			move = max(move, c.ByGroup[g].Move)
 		}
-		f.addProblem(namespaceConflict, about, fmt.Sprintf("has copies in the groups %v, and any of them may have its latest writes, depending on how move %d ended; its owner is group %d%s", conflict, move, owner, unknown),
+		f.addProblem(trouble.NamespaceConflict, about, fmt.Sprintf("has copies in the groups %v, and any of them may have its latest writes, depending on how move %d ended; its owner is group %d%s", conflict, move, owner, unknown),
 			fmt.Sprintf("atoll ns suspend %s, find the current copy as docs/reference/groups.md#when-copies-conflict describes, then %sGROUP --force and atoll ns resume %[1]s", s.Tenant.Name, assign))
 	case c.Refused && newest != 0:
-		f.addProblem(namespaceRefused, about, fmt.Sprintf("%s; group %d has the newest complete copy", refused, newest), fmt.Sprint(assign, newest))
+		f.addProblem(trouble.NamespaceRefused, about, fmt.Sprintf("%s; group %d has the newest complete copy", refused, newest), fmt.Sprint(assign, newest))
 	case c.Refused && control.SourceOfMissingShard(f.State, f.Reports, s) != nil:
-		f.addProblem(namespaceRefused, about, refused+", and only the shard that it was split from has a copy",
+		f.addProblem(trouble.NamespaceRefused, about, refused+", and only the shard that it was split from has a copy",
 			fmt.Sprintf("to get its keys back as they were before the split, run atoll ns restore %s --missing-shards", s.Tenant.Name))
 	case c.Refused:
-		f.addProblem(namespaceRefused, about, refused+", and no group has a complete copy",
+		f.addProblem(trouble.NamespaceRefused, about, refused+", and no group has a complete copy",
 			fmt.Sprintf("restore the group that had it, or accept an empty namespace: %s%d --begin-empty", assign, owner))
 	case len(c.Stray) > 0:
-		f.addProblem(strayCopy, about, fmt.Sprintf("is in group %d, and the groups %v keep copies that the metadata doesn't list%s", owner, c.Stray, unknown),
+		f.addProblem(trouble.StrayCopy, about, fmt.Sprintf("is in group %d, and the groups %v keep copies that the metadata doesn't list%s", owner, c.Stray, unknown),
 			fmt.Sprintf("to discard those copies, run %s%d", assign, owner))
 	case len(c.Orphans) > 0:
-		f.addProblem(strayCopy, about, fmt.Sprintf("has %d copies left over from splits, which the metadata doesn't list%s", len(c.Orphans), unknown),
+		f.addProblem(trouble.StrayCopy, about, fmt.Sprintf("has %d copies left over from splits, which the metadata doesn't list%s", len(c.Orphans), unknown),
 			fmt.Sprintf("to discard those copies, run %s%d", assign, owner))
 	}
 }
@@ -65,7 +66,7 @@ func (f *finder) checkNamespaceCopies(s raftfsm.Shard) {
 // reportChildren reports a shard of metadata that was restored from before the shard's split.
 func (f *finder) reportChildren(s raftfsm.Shard, c control.Copies, unknown string) {
 	cover, certain := c.NewestCover(f.State, s)
-	kind, summary := namespaceRefused, "has children from a split that the metadata doesn't know"
+	kind, summary := trouble.NamespaceRefused, "has children from a split that the metadata doesn't know"
 	assign := "atoll ns assign " + shardArguments(s)
 	action := assign + " --children"
 	if gaps := placement.Gaps(s.Slots, cover); gaps != nil {
@@ -79,7 +80,7 @@ func (f *finder) reportChildren(s raftfsm.Shard, c control.Copies, unknown strin
 			moves = append(moves, o.Move)
 		}
 		slices.Sort(moves)
-		kind, summary = namespaceConflict, fmt.Sprintf("%s; which copy has its latest writes depends on how the moves %v ended", summary, slices.Compact(moves))
+		kind, summary = trouble.NamespaceConflict, fmt.Sprintf("%s; which copy has its latest writes depends on how the moves %v ended", summary, slices.Compact(moves))
 		action = fmt.Sprintf("atoll ns suspend %s, check the choice as docs/reference/shards.md#metadata-from-before-a-split describes, then %s --force and atoll ns resume %[1]s", s.Tenant.Name, action)
 	}
 	f.addProblem(kind, shardSubject(s), summary+unknown, action)

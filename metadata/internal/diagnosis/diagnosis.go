@@ -16,6 +16,7 @@ import (
 
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -50,6 +51,11 @@ type Voter struct {
 	Version     string // empty: it was not reached, or runs a release before 0.4.0
 	UpgradeHold bool
 	NonVoter    bool // It is in a standby region.
+}
+
+// Kinds returns the kinds of problems that Find can return, the worst first.
+func Kinds() []trouble.Problem {
+	return slices.DeleteFunc(trouble.Problems(), func(p trouble.Problem) bool { return p.Kind == trouble.NoMetadataLeader })
 }
 
 // Find returns all problems, the worst first.
@@ -87,11 +93,7 @@ func Find(in Input) []adminapi.ClusterProblem {
 	f.foldStandbyProblems()
 	f.deferToStalledRegion()
 
-	order := map[string]int{}
-	for i, k := range Kinds() {
-		order[k.Code] = i
-	}
-	slices.SortStableFunc(f.found, func(a, b problem) int { return cmp.Compare(order[a.Code], order[b.Code]) })
+	slices.SortStableFunc(f.found, func(a, b problem) int { return cmp.Compare(a.kind, b.kind) })
 	return f.problems()
 }
 
@@ -128,20 +130,28 @@ type finder struct {
 
 // problem is a problem that has been found. Later checks decide by its subject, which becomes text only in the result.
 type problem struct {
-	Kind
+	kind    trouble.Kind
 	about   subject.Ref
 	summary string
 	action  string
 }
 
-func (f *finder) addProblem(k Kind, about subject.Ref, summary, action string) {
-	f.found = append(f.found, problem{Kind: k, about: about, summary: summary, action: action})
+func (p problem) isCritical() bool { return p.kind.Problem().Severity == adminapi.SeverityCritical }
+
+// addGeneralProblem adds a problem whose action is the same in every case, and so comes from the table of troubles.
+func (f *finder) addGeneralProblem(kind trouble.Kind, about subject.Ref, summary string) {
+	f.addProblem(kind, about, summary, kind.Action())
+}
+
+func (f *finder) addProblem(kind trouble.Kind, about subject.Ref, summary, action string) {
+	f.found = append(f.found, problem{kind: kind, about: about, summary: summary, action: action})
 }
 
 // problems returns what has been found, as the admin API shows it.
 func (f *finder) problems() (list []adminapi.ClusterProblem) {
 	for _, p := range f.found {
-		list = append(list, adminapi.ClusterProblem{Code: p.Code, Severity: p.Severity, Subject: p.about.String(), Summary: p.summary, Action: p.action})
+		row := p.kind.Problem()
+		list = append(list, adminapi.ClusterProblem{Code: row.Code, Severity: row.Severity, Subject: p.about.String(), Summary: p.summary, Action: p.action})
 	}
 	return list
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -23,11 +24,11 @@ const (
 func (f *finder) checkDisk(about subject.Ref, r control.Report) {
 	fullIn := millis(r.Disk.GetFullInMs())
 	horizon := min(forecastFactor*millis(r.Disk.GetGrowingMs()), forecastMax)
-	kind := diskLow
+	kind := trouble.DiskLow
 	var summary string
 	switch {
 	case r.Health.DiskFull:
-		kind = diskFull
+		kind = trouble.DiskFull
 		summary = "its disk is full, so it refuses writes that add data"
 		if r.Disk.GetAdmitsSmallGrowth() {
 			summary += " to the namespaces that have grown most"

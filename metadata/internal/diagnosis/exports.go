@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/internal/access/clitoken"
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -74,8 +75,8 @@ func (f *finder) checkExport(n *atollpb.Namespace, token *atollpb.Token, use tok
 	}
 	switch {
 	case !use.connected && idle >= exportStoppedMin:
-		f.addProblem(importStalled, subject.Namespace(name), export+" that has stopped: no exporter is connected, so the target falls behind", action)
+		f.addProblem(trouble.ImportStalled, subject.Namespace(name), export+" that has stopped: no exporter is connected, so the target falls behind", action)
 	case idle >= importStallMax:
-		f.addProblem(importStalled, subject.Namespace(name), export+" that has not advanced for "+rounded(idle), "check the export's output and its target; then "+action)
+		f.addProblem(trouble.ImportStalled, subject.Namespace(name), export+" that has not advanced for "+rounded(idle), "check the export's output and its target; then "+action)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -20,7 +21,6 @@ func (f *finder) checkHousekeeping(node string) {
 		}
 		reported[n.Id] = true
 		summary := fmt.Sprintf("%s fails on node %s, and is retried: %s", failure.Task, node, failure.Error)
-		f.addProblem(housekeepingFailing, subject.Namespace(n.Name), summary,
-			"if data can't be read, check the node's disk; if memory is short, raise the node's --memory or drop search indexes; otherwise see its log output")
+		f.addGeneralProblem(trouble.HousekeepingFailing, subject.Namespace(n.Name), summary)
 	}
 }

@@ -2,6 +2,7 @@ package diagnosis
 
 import (
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/metadata/internal/region/lockout"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -10,15 +11,15 @@ import (
 func (f *finder) checkLostChanges() {
 	lost := f.State.Cluster().GetRegions().GetLostChanges()
 	others := f.checkLockouts(lost.GetChanges())
-	action := "repeat what you still want, and then run atoll region lost-changes --dismiss"
+	action := trouble.LostChanges.Action()
 	if len(others) < len(lost.GetChanges()) { // A dismissal would hide the lockouts.
 		action = "repeat this change if you still want it, but dismiss the list only when the locked-out clients have new tokens"
 	}
 	if lost.GetIncomplete() {
-		f.addProblem(lostChanges, subject.Cluster(), "the promotion has lost more changes than can be listed: the logs of the metadata nodes have all", action)
+		f.addProblem(trouble.LostChanges, subject.Cluster(), "the promotion has lost more changes than can be listed: the logs of the metadata nodes have all", action)
 	}
 	for _, change := range others {
-		f.addProblem(lostChanges, subject.Cluster(), change, action)
+		f.addProblem(trouble.LostChanges, subject.Cluster(), change, action)
 	}
 }
 
@@ -46,7 +47,7 @@ func (f *finder) checkLockouts(changes []string) (others []string) {
 		if namespace.Id == f.State.Cluster().GetDefaultNamespaceId() {
 			action += ". If no admin token is left, run atoll token recover on a metadata node's machine"
 		}
-		f.addProblem(lostChanges, subject.Namespace(namespace.Name), change, action)
+		f.addProblem(trouble.LostChanges, subject.Namespace(namespace.Name), change, action)
 	}
 	return others
 }

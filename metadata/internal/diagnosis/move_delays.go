@@ -5,10 +5,11 @@ import (
 
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 )
 
 // checkMoveDelays reports the moves that won't end without help. Waiting for its turn is no problem of a move, since
-// most moves of a drain do that for long.
+// most moves of an evacuation do that for long.
 func (f *finder) checkMoveDelays() {
 	delays := control.NewMoveDelays(f.State)
 	for s := range f.State.MovingShards() {
@@ -20,10 +21,10 @@ func (f *finder) checkMoveDelays() {
 		}
 		switch kind {
 		case control.MoveBehind:
-			f.addProblem(moveBehind, shardSubject(s), summary,
+			f.addProblem(trouble.MoveBehind, shardSubject(s), summary,
 				fmt.Sprintf("raise the rate with atoll ns %s %s --rate RATE, or lower the namespace's writes; otherwise the attempt may be aborted after 5 minutes", verb, arguments))
 		case control.MoveBlocked:
-			f.addProblem(moveBlocked, shardSubject(s), summary, fmt.Sprintf("fix the cause, or cancel the %s with atoll ns %[1]s %s --cancel", verb, arguments))
+			f.addProblem(trouble.MoveBlocked, shardSubject(s), summary, fmt.Sprintf("fix the cause, or cancel the %s with atoll ns %[1]s %s --cancel", verb, arguments))
 		case control.MoveWaits:
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -18,10 +19,10 @@ func (f *finder) checkMoves() {
 		switch r := s.Placement.Request; {
 		case s.Tenant.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE:
 		case placement.IsSplit(r):
-			f.addProblem(reshardFailed, shardSubject(s), "has not been split: "+r.Error,
+			f.addProblem(trouble.ReshardFailed, shardSubject(s), "has not been split: "+r.Error,
 				fmt.Sprintf("fix the cause and run atoll ns reshard %s --shards %d again, or dismiss the reshard with --cancel", s.Tenant.Name, s.Tenant.Reshard.GetTo()))
 		default:
-			f.addProblem(moveFailed, shardSubject(s), fmt.Sprintf("has not moved to group %d: %s", r.Target, r.Error),
+			f.addProblem(trouble.MoveFailed, shardSubject(s), fmt.Sprintf("has not moved to group %d: %s", r.Target, r.Error),
 				fmt.Sprintf("fix the cause and run atoll ns move %s --to %d again, or cancel the move with --cancel", shardArguments(s), r.Target))
 		}
 	}

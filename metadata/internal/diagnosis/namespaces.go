@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/metadata/internal/usage/pressure"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -128,11 +129,11 @@ func (f *finder) checkLimits(n *atollpb.Namespace, use namespaceUse) {
 	action := "compare usage and limits with atoll ns show " + n.Name + "; raise a limit with atoll ns update " + n.Name + " --limit"
 	switch ago := f.Now.Sub(use.refusedAt); {
 	case len(reached) > 0:
-		f.addProblem(namespaceAtLimit, subject.Namespace(n.Name), "is at its hard limit: "+strings.Join(reached, ", "), action)
+		f.addProblem(trouble.NamespaceAtLimit, subject.Namespace(n.Name), "is at its hard limit: "+strings.Join(reached, ", "), action)
 	case f.checkShardLimits(n, use.shards):
 	// A rejection from before the namespace's last change is ignored, because that change may have raised the limit.
 	case ago < refusalWindow && use.refusedAt.UnixMilli() > n.ModifiedMs:
-		f.addProblem(namespaceAtLimit, subject.Namespace(n.Name), "a hard limit refused a command "+rounded(ago)+" ago", action)
+		f.addProblem(trouble.NamespaceAtLimit, subject.Namespace(n.Name), "a hard limit refused a command "+rounded(ago)+" ago", action)
 	}
 }
 
@@ -154,15 +155,15 @@ func (f *finder) checkLoad(node string) {
 		node, rounded(millis(int64(load.DominantMs))), executionMs, min(100, load.ProcessorMsPerSecond/10/max(load.Processors, 1)))
 	action := fmt.Sprintf("see its commands with atoll cli --namespace %s SLOWLOG GET; limit it with atoll ns update %[1]s --limit execution_ms_per_second=%d",
 		n.Name, max(executionMs/200, 1)*100)
-	f.addProblem(namespaceDominates, subject.Namespace(n.Name), summary, action)
+	f.addProblem(trouble.NamespaceDominates, subject.Namespace(n.Name), summary, action)
 }
 
 func (f *finder) checkImport(name string, idle time.Duration, use namespaceUse) {
 	action := "run the import again to resume it, or abandon it with atoll ns end-import " + name
 	switch {
 	case use.connections == 0 && idle >= importAbandonedMin:
-		f.addProblem(importStalled, subject.Namespace(name), "refuses writes because of an abandoned import: no importer is connected", action)
+		f.addProblem(trouble.ImportStalled, subject.Namespace(name), "refuses writes because of an abandoned import: no importer is connected", action)
 	case idle >= importStallMax:
-		f.addProblem(importStalled, subject.Namespace(name), "refuses writes because of an import that has not advanced for "+rounded(idle), "if the import's source server simply has no new writes, do nothing; otherwise "+action)
+		f.addProblem(trouble.ImportStalled, subject.Namespace(name), "refuses writes because of an import that has not advanced for "+rounded(idle), "if the import's source server simply has no new writes, do nothing; otherwise "+action)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -68,7 +69,7 @@ func (f *finder) checkNode(id string) {
 	g := f.State.GroupOfNode(id)
 	switch {
 	case f.memberState(id).GetStalledMs() > 0: // Its reports may have stopped too.
-		f.addProblem(diskStalled, about, "its disk has hung or crawled for "+rounded(millis(f.memberState(id).StalledMs)),
+		f.addProblem(trouble.DiskStalled, about, "its disk has hung or crawled for "+rounded(millis(f.memberState(id).StalledMs)),
 			"check the volume of its --data-dir; the node rejoins by itself when the disk has recovered")
 		return
 	case f.isDown(id):
@@ -80,16 +81,16 @@ func (f *finder) checkNode(id string) {
 		}
 		action := "start it, or check its network; if it is permanently gone, run atoll node remove " + id
 		if f.State.IsGroupDrained(g.GetId()) {
-			action = fmt.Sprintf("group %d is drained, so remove its nodes, the primary last: atoll node remove %s", g.Id, id)
+			action = fmt.Sprintf("group %d is evacuated, so remove its nodes, the primary last: atoll node remove %s", g.Id, id)
 		}
-		f.addProblem(nodeDown, about, summary, action)
+		f.addProblem(trouble.NodeDown, about, summary, action)
 		return
 	case !f.hasReported(id):
-		f.addProblem(notReported, about, "has not reported to this metadata leader yet", "try again in a few seconds")
+		f.addProblem(trouble.NotReported, about, "has not reported to this metadata leader yet", "try again in a few seconds")
 		return
 	case id == g.GetPrimary(): // checkPrimary checks the primary's state
 	case !f.isServing(id):
-		f.addProblem(nodeNotServing, about, "is "+stateText(r), "if the node is starting or in a full sync, wait until it has finished; otherwise see its log")
+		f.addProblem(trouble.NodeNotServing, about, "is "+stateText(r), "if the node is starting or in a full sync, wait until it has finished; otherwise see its log")
 	default:
 		f.checkReplica(id, g)
 	}
@@ -105,7 +106,7 @@ func (f *finder) checkReachable(about subject.Ref, id string) {
 	liveMax := f.TimeoutScale.Scale(control.LiveMax)
 	if contact, since := f.contactState(id); since > liveMax && since > f.reports[id].Age+liveMax &&
 		(contact == atollpb.Contact_CONTACT_REFUSED || contact == atollpb.Contact_CONTACT_SILENT) {
-		f.addProblem(nodeUnreachable, about, "sends reports, but the metadata leader can't connect to it, so it can't take part in a failover", action)
+		f.addProblem(trouble.NodeUnreachable, about, "sends reports, but the metadata leader can't connect to it, so it can't take part in a failover", action)
 		return
 	}
 	if id != f.State.GroupOfNode(id).GetPrimary() { // Sessions only go to primaries.
@@ -119,13 +120,13 @@ func (f *finder) checkReachable(about subject.Ref, id string) {
 	}
 	if len(callers) > 0 {
 		slices.Sort(callers)
-		f.addProblem(nodeUnreachable, about, "is a primary that these nodes can't connect to, so their clients get TRYAGAIN: "+strings.Join(callers, ", "), action)
+		f.addProblem(trouble.NodeUnreachable, about, "is a primary that these nodes can't connect to, so their clients get TRYAGAIN: "+strings.Join(callers, ", "), action)
 	}
 }
 
 func (f *finder) checkStore(about subject.Ref, r control.Report) {
 	if r.LostKeys > 0 {
-		f.addProblem(lostWrites, about, fmt.Sprintf("holds %d keys whose writes were lost in a failover", r.LostKeys),
+		f.addProblem(trouble.LostWrites, about, fmt.Sprintf("holds %d keys whose writes were lost in a failover", r.LostKeys),
 			"inspect them with atoll lost show "+r.NodeId+", then run atoll lost restore or atoll lost remove")
 	}
 	h := r.Health
@@ -134,22 +135,21 @@ func (f *finder) checkStore(about subject.Ref, r control.Report) {
 		if r.Note != "" {
 			summary += "; it is " + stateText(r)
 		}
-		f.addProblem(notReported, about, summary, "upgrade it")
+		f.addProblem(trouble.NotReported, about, summary, "upgrade it")
 		return
 	}
 	f.checkDisk(about, r)
 	if h.Damaged {
-		f.addProblem(damaged, about, "found damaged data, and refuses writes", "if the node is a replica, it resyncs automatically; if it is the primary, "+
-			"replace it with atoll group set-primary. Don't restart the node before that, and check its disk")
+		f.addGeneralProblem(trouble.Damaged, about, "found damaged data, and refuses writes")
 	}
 	if h.DirectoryLost {
-		f.addProblem(directoryLost, about, "its data directory was removed or replaced, so it refuses writes", "don't restart it: move the directory back, or promote a replica")
+		f.addGeneralProblem(trouble.DirectoryLost, about, "its data directory was removed or replaced, so it refuses writes")
 	}
 	if h.Differs != "" {
-		f.addProblem(copiesDiffer, about, h.Differs, "the node's log lists the keys that differ; find out which node has the correct data, and resync the other node (see docs/reference/alerts.md#atollcopiesdiffer)")
+		f.addProblem(trouble.CopiesDiffer, about, h.Differs, trouble.CopiesDiffer.Action()+" (see docs/reference/alerts.md#atollcopiesdiffer)")
 	}
 	if h.DivergedSaves > 0 {
-		f.addProblem(lostWrites, about, fmt.Sprintf("keeps %d saves with writes that the primary lacks", h.DivergedSaves),
+		f.addProblem(trouble.LostWrites, about, fmt.Sprintf("keeps %d saves with writes that the primary lacks", h.DivergedSaves),
 			"copy what you need from data/saves/diverged-* (atoll server --from opens one), then remove them")
 	}
 }
@@ -157,11 +157,11 @@ func (f *finder) checkStore(about subject.Ref, r control.Report) {
 func (f *finder) checkLagAndSkew(about subject.Ref, r control.Report) {
 	for oldest := range f.State.Audit(r.ViewRevision) { // the first change that the node lacks
 		if lag := f.Now.Sub(oldest.At); lag > viewLagMax && r.ViewRevision > 0 && r.ViewRevision < f.State.Revision() {
-			f.addProblem(viewBehind, about, "has not applied the metadata changes of the last "+rounded(lag)+", so revoked tokens may still work there", "check its log, and its network to the metadata nodes")
+			f.addGeneralProblem(trouble.ViewBehind, about, "has not applied the metadata changes of the last "+rounded(lag)+", so revoked tokens may still work there")
 		}
 		break
 	}
 	if skew := time.UnixMilli(r.TimeMs).Add(r.Age).Sub(f.Now).Abs(); r.TimeMs != 0 && skew > clockSkewMax {
-		f.addProblem(clockSkew, about, "its clock differs from the metadata service's by "+rounded(skew), "synchronize the clocks, because the expiry of keys and tokens depends on them")
+		f.addGeneralProblem(trouble.ClockSkew, about, "its clock differs from the metadata service's by "+rounded(skew))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/metadata/internal/region/regionstatus"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -55,7 +56,7 @@ func (f *finder) checkRegions() {
 			action += "They may hold the only copy of the writes that the promotion lost. "
 		}
 		action += "If the region is permanently gone, run atoll node remove and atoll meta remove"
-		f.addProblem(standbyUnreachable, subject.Region(r.Name), summary, action)
+		f.addProblem(trouble.StandbyUnreachable, subject.Region(r.Name), summary, action)
 	}
 	if f.isSwitchingRegions() {
 		f.checkRegionSwitch(target)
@@ -88,7 +89,7 @@ func (f *finder) checkRegionSwitch(target adminapi.Region) {
 	if !switching.Aborting {
 		action += "; to reverse it, run atoll region switch " + switching.Target + " --abort"
 	}
-	f.addProblem(regionSwitchStuck, subject.Region(switching.Target),
+	f.addProblem(trouble.RegionSwitchStuck, subject.Region(switching.Target),
 		cause+"; meanwhile replicated writes may wait for both regions, and no move begins", action)
 }
 
@@ -96,7 +97,7 @@ func (f *finder) checkRegionSwitch(target adminapi.Region) {
 func (f *finder) checkRegionIsComplete(r adminapi.Region) {
 	about := subject.Region(r.Name)
 	if len(r.MetadataNodes) == 0 {
-		f.addProblem(standbyNoMetadata, about, "has no metadata node, so it can't become the active region",
+		f.addProblem(trouble.StandbyNoMetadata, about, "has no metadata node, so it can't become the active region",
 			"start one there: atoll meta --join ADDR --region "+r.Name)
 	}
 	var missing []string
@@ -105,12 +106,11 @@ func (f *finder) checkRegionIsComplete(r adminapi.Region) {
 		case adminapi.RegionGroupMissing:
 			missing = append(missing, fmt.Sprint("group ", g.ID))
 		case adminapi.RegionGroupPrimary:
-			f.addProblem(primaryInStandby, subject.Group(g.ID), "its primary is in the standby region "+r.Name+", so it depends on the link between the regions",
-				"start a node of the group in the active region: it takes over once it is in sync")
+			f.addGeneralProblem(trouble.PrimaryInStandby, subject.Group(g.ID), "its primary is in the standby region "+r.Name+", so it depends on the link between the regions")
 		}
 	}
 	if len(missing) > 0 {
-		f.addProblem(standbyMissing, about, "has no node of "+listSome(missing)+", whose namespaces a promotion would leave without data",
+		f.addProblem(trouble.StandbyMissing, about, "has no node of "+listSome(missing)+", whose namespaces a promotion would leave without data",
 			"start one there for each group: atoll data --join ADDR --group ID --region "+r.Name)
 	}
 }
@@ -129,7 +129,7 @@ func (f *finder) checkRetainedLogs(r adminapi.Region) {
 		}
 	}
 	if len(nodes) > 0 {
-		f.addProblem(standbyLogGone, subject.Region(r.Name), "the primaries no longer retain the log that these nodes lack, so each needs a full sync: "+listSome(nodes),
+		f.addProblem(trouble.StandbyLogGone, subject.Region(r.Name), "the primaries no longer retain the log that these nodes lack, so each needs a full sync: "+listSome(nodes),
 			"bring the nodes back, and wait: the full syncs begin by themselves")
 	}
 }
@@ -154,7 +154,7 @@ func (f *finder) checkRegionLag(r adminapi.Region) {
 		}
 	}
 	if len(lagging) > 0 {
-		f.addProblem(standbyLagging, subject.Region(r.Name), listSome(lagging),
+		f.addProblem(trouble.StandbyLagging, subject.Region(r.Name), listSome(lagging),
 			"wait for a full sync to finish; otherwise check the link to the primaries, and the standbys' disks and logs (atoll region list)")
 	}
 }
@@ -176,8 +176,8 @@ func (f *finder) foldStandbyProblems() {
 	concerns := func(p problem, nodes []string) bool { return p.about.IsNode() && slices.Contains(nodes, p.about.Name) }
 	f.found = slices.DeleteFunc(f.found, func(p problem) bool { return concerns(p, f.standbys.unreachable) })
 	for i, p := range f.found {
-		if p.Severity == adminapi.SeverityCritical && p.Code != copiesDiffer.Code && concerns(p, f.standbys.nodes) {
-			f.found[i].Kind = standbyFaulty
+		if p.isCritical() && p.kind != trouble.CopiesDiffer && concerns(p, f.standbys.nodes) {
+			f.found[i].kind = trouble.StandbyFaulty
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -48,7 +49,6 @@ func (f *finder) reportShardRefusals(n *atollpb.Namespace, refusals []shardRefus
 			shown = append(shown, r.text)
 		}
 	}
-	f.addProblem(shardRefusals, subject.Namespace(n.Name),
-		"has refused requests that don't work on shards, most recently "+rounded(refusals[0].ago)+" ago: "+strings.Join(shown, ", "),
-		"give the keys of each request one hash tag, or copy the data to a namespace with one shard, with atoll export and atoll import")
+	f.addGeneralProblem(trouble.ShardRefusals, subject.Namespace(n.Name),
+		"has refused requests that don't work on shards, most recently "+rounded(refusals[0].ago)+" ago: "+strings.Join(shown, ", "))
 }

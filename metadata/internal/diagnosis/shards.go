@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/internal/cluster/placement"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -25,7 +26,7 @@ const (
 func (f *finder) checkShards() {
 	down := map[subject.Ref]bool{}
 	for _, p := range f.found {
-		if p.Code == noPrimary.Code {
+		if p.kind == trouble.NoPrimary {
 			down[p.about] = true
 		}
 	}
@@ -50,7 +51,7 @@ func (f *finder) reportShardsDown(shards []raftfsm.Shard, group uint32) {
 	if len(down) > 1 {
 		which += fmt.Sprintf(", and %d more", len(down)-1)
 	}
-	f.addProblem(shardDown, subject.Namespace(down[0].Tenant.Name), fmt.Sprintf("has %d of its %d shards in group %d, which has no primary: %s", len(down), len(shards), group, which),
+	f.addProblem(trouble.ShardDown, subject.Namespace(down[0].Tenant.Name), fmt.Sprintf("has %d of its %d shards in group %d, which has no primary: %s", len(down), len(shards), group, which),
 		fmt.Sprintf("fix the problem no_primary of group %d", group))
 }
 
@@ -59,11 +60,11 @@ func (f *finder) checkSkew(shards []raftfsm.Shard, uses []*atollpb.ShardUse) {
 		return fmt.Sprintf("look for %s, or many keys with one hash tag; if group %d is short of capacity, run atoll ns move %s --to GROUP", keys, s.Owner(), shardArguments(s))
 	}
 	if i, mean := outlier(uses, (*atollpb.ShardUse).GetBytes, skewBytesMin); i >= 0 {
-		f.addProblem(shardLarge, shardSubject(shards[i]), fmt.Sprintf("holds %s in the slots %v, and the other shards %s on average",
+		f.addProblem(trouble.ShardLarge, shardSubject(shards[i]), fmt.Sprintf("holds %s in the slots %v, and the other shards %s on average",
 			units.FormatSize(int64(uses[i].Bytes)), shards[i].Slots, units.FormatSize(int64(mean))), advice(shards[i], "a large key"))
 	}
 	if i, mean := outlier(uses, (*atollpb.ShardUse).GetExecutionNsPerSecond, uint64(skewExecutionMin)); i >= 0 && f.hasLastingLoad(shards[i]) {
-		f.addProblem(shardBusy, shardSubject(shards[i]), fmt.Sprintf("executes commands on the slots %v for %d ms per second, and the other shards for %d ms on average",
+		f.addProblem(trouble.ShardBusy, shardSubject(shards[i]), fmt.Sprintf("executes commands on the slots %v for %d ms per second, and the other shards for %d ms on average",
 			shards[i].Slots, uses[i].ExecutionNsPerSecond/1e6, mean/1e6), advice(shards[i], "a hot key"))
 	}
 }
@@ -113,7 +114,7 @@ func (f *finder) checkShardLimits(n *atollpb.Namespace, uses []*atollpb.ShardUse
 		default:
 			continue
 		}
-		f.addProblem(shardAtLimit, shardSubject(s), summary,
+		f.addProblem(trouble.ShardAtLimit, shardSubject(s), summary,
 			fmt.Sprintf("compare the shards with atoll ns show %s; spread the keys over more hash tags, or raise the limit with atoll ns update %[1]s --limit", n.Name))
 	}
 	return len(f.found) > before

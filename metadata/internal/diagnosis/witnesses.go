@@ -7,12 +7,13 @@ import (
 
 	"github.com/atolldb/atoll/internal/cluster/lineage"
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 )
 
 // checkWitnesses reports whether some node has metadata that the service lacks.
 func (f *finder) checkWitnesses() (found bool) {
 	var nodes []string
-	action := "start all nodes, and run atoll meta recover"
+	action := trouble.MetadataOutdated.Action()
 	for _, witness := range lineage.Witnesses(f.State.Cluster()) {
 		nodes = append(nodes, witness.Node)
 		if lineage.Compare(f.State.Claim(), witness) == lineage.Superseding {
@@ -24,6 +25,6 @@ func (f *finder) checkWitnesses() (found bool) {
 	}
 	slices.Sort(nodes)
 	summary := "the metadata service refuses changes, because it lacks metadata that these nodes have: " + strings.Join(slices.Compact(nodes), ", ")
-	f.addProblem(metadataOutdated, subject.Cluster(), summary, action)
+	f.addProblem(trouble.MetadataOutdated, subject.Cluster(), summary, action)
 	return true
 }

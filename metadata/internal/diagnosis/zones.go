@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/metadata/internal/diagnosis/subject"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis/trouble"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
@@ -42,7 +43,7 @@ func (f *finder) checkZones() {
 		return
 	}
 	if ids := listMembers(all, func(m zoneMember) bool { return m.zone == "" }); ids != "" {
-		f.addProblem(zoneRisk, subject.Cluster(), "the effect of losing a zone is unknown, because these nodes have no zone: "+ids, "restart them with --zone")
+		f.addProblem(trouble.ZoneRisk, subject.Cluster(), "the effect of losing a zone is unknown, because these nodes have no zone: "+ids, "restart them with --zone")
 	}
 	f.checkZoneNeeds(subject.Cluster(), zoneNeed{
 		members: voters, count: len(voters)/2 + 1,
@@ -98,7 +99,7 @@ func (f *finder) checkZoneNeeds(about subject.Ref, needs ...zoneNeed) {
 		if len(essentialZones(need.members, need.count)) == 0 {
 			action = "bring back the nodes that are down or not in sync: " + listMembers(need.members, isMissing)
 		}
-		f.addProblem(zoneRisk, about, "the loss of zone "+strings.Join(zones, " or ")+" would "+need.consequence, action)
+		f.addProblem(trouble.ZoneRisk, about, "the loss of zone "+strings.Join(zones, " or ")+" would "+need.consequence, action)
 		return
 	}
 }

@@ -65,7 +65,7 @@ func TestZoneRisks(t *testing.T) {
 		c.apply(&raftfsm.ConfigureGroup{GroupID: 1, MinInSync: tt.minInSync})
 		var lines []string
 		for _, p := range Find(c.Input) {
-			if p.Code == zoneRisk.Code {
+			if p.Code == "zone_risk" {
 				lines = append(lines, p.Subject+": "+p.Summary+"; "+p.Action)
 			}
 		}

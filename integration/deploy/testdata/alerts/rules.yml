@@ -105,7 +105,7 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="AtollNamespaceRefused",alertstate="firing",severity="critical"}', value: 1}
           - {labels: 'ALERTS{alertname="AtollMoveFailed",alertstate="firing",severity="warning"}', value: 1}
-  - name: data nodes of the drained group 2 and of group 3 stop, as does a server of group 2; then group 2 is removed
+  - name: data nodes of the evacuated group 2 and of group 3 stop, as does a server of group 2; then group 2 is removed
     interval: 1m
     input_series:
       - {series: 'up{job="atoll",instance="b1:9379"}', values: '1x4 0x30'}
