@@ -85,7 +85,7 @@ groups:
           action: 'Check that the scrape job is named atoll. With the Helm chart, check metrics.serviceMonitor, and that your Prometheus selects metrics.labels.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollabsent
       - alert: AtollProblem
-        expr: 'max by (code) (atoll_problems{code=~"not_reported|node_unreachable|metadata_node_down|too_few_in_sync|replica_not_in_sync|min_insync_low|failover_off|node_draining|zone_risk|standby_.+|primary_in_standby|region_switch_stuck|disk_low|backup_failing|backup_unprunable|namespace_at_limit|namespace_dominates_node|shard_at_limit|shard_large|shard_busy|import_stalled|housekeeping_failing|move_behind|move_blocked|stray_copy|authority_rotation_open|upgrade_pending"}) > 0'
+        expr: 'max by (code) (atoll_problems{code=~"not_reported|node_unreachable|metadata_node_down|too_few_in_sync|replica_not_in_sync|min_insync_low|failover_off|node_draining|zone_risk|standby_.+|primary_in_standby|region_switch_stuck|disk_low|backup_failing|backup_unprunable|namespace_at_limit|namespace_dominates_node|shard_at_limit|shard_large|shard_busy|import_stalled|housekeeping_failing|move_behind|move_blocked|stray_copy|authority_rotation_open|upgrade_pending|metadata_outdated|lost_changes|shard_refusals"}) > 0'
         for: 15m
         labels:
           severity: warning

@@ -165,7 +165,7 @@ func TestStopDrainedGroup(t *testing.T) {
 				t.Errorf("backup %s ends with %v, and says %q", verb, err, stderr)
 			}
 		}
-		s.AwaitProblems(`^node_down .*group 2 is drained.*$`)
+		s.AwaitProblems(`^node_down .*group 2 is evacuated.*$`)
 		s.RetryUntil("showing no metric that raises a critical alert", func(ctx context.Context) error {
 			text, err := cluster.HTTPGet(ctx, "http://"+metrics+"/metrics")
 			if found := regexp.MustCompile(`atoll_group_(primary_serving|stuck|backup_age_seconds)\{group="2"\}.*`).FindString(text); found != "" {

@@ -83,7 +83,7 @@ var clientTroubles = []Trouble{
 		Title:    "Requests don't work on shards",
 		Meaning:  "A sharded namespace has [refused a request](docs/reference/shards.md#requests-and-slots) in the last 10 minutes.",
 		Action:   "Give the keys of each request one hash tag, or copy the data to a namespace with one shard, with `atoll export` and `atoll import`.",
-		Problems: []Problem{{Kind: ShardRefusals, Code: "shard_refusals", Severity: warning, NoAlert: true}},
+		Problems: []Problem{{Kind: ShardRefusals, Code: "shard_refusals", Severity: warning}},
 	},
 	{
 		Title:   "Shards are uneven",

@@ -92,8 +92,8 @@ func renderNames(row Trouble) string {
 	var lists, names []string
 	for i, p := range row.Problems {
 		names = append(names, "`"+p.Code+"`")
-		if i+1 == len(row.Problems) || noteOf(row.Problems[i+1]) != noteOf(p) {
-			lists = append(lists, strings.Join(names, ", ")+" ("+noteOf(p)+")")
+		if i+1 == len(row.Problems) || row.Problems[i+1].Severity != p.Severity {
+			lists = append(lists, strings.Join(names, ", ")+" ("+p.Severity+")")
 			names = nil
 		}
 	}
@@ -104,11 +104,4 @@ func renderNames(row Trouble) string {
 		lists = append(lists, strings.Join(names, ", "))
 	}
 	return strings.Join(lists, "; ")
-}
-
-func noteOf(p Problem) string {
-	if p.NoAlert {
-		return p.Severity + ", no alert"
-	}
-	return p.Severity
 }

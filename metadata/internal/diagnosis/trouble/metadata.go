@@ -19,7 +19,7 @@ var metadataTroubles = []Trouble{
 		Meaning:  "A node has metadata that the service has lost. Changes are refused, and no other problem is listed.",
 		Action:   "Start all nodes, and run `atoll meta recover`.",
 		Details:  "See [The metadata is older](docs/incidents.md#the-metadata-is-older-than-a-nodes).",
-		Problems: []Problem{{Kind: MetadataOutdated, Code: "metadata_outdated", Severity: critical, NoAlert: true}},
+		Problems: []Problem{{Kind: MetadataOutdated, Code: "metadata_outdated", Severity: critical}},
 	},
 	{
 		Title: "A metadata node fails",

@@ -125,7 +125,7 @@ var nodeTroubles = []Trouble{
 		Action:  "`atoll status` says what is wrong, and what to do.",
 		Alerts: []Alert{{
 			Name: "AtollProblem", Severity: warning, For: "15m",
-			Expr:    `max by (code) (atoll_problems{code=~"not_reported|node_unreachable|metadata_node_down|too_few_in_sync|replica_not_in_sync|min_insync_low|failover_off|node_draining|zone_risk|standby_.+|primary_in_standby|region_switch_stuck|disk_low|backup_failing|backup_unprunable|namespace_at_limit|namespace_dominates_node|shard_at_limit|shard_large|shard_busy|import_stalled|housekeeping_failing|move_behind|move_blocked|stray_copy|authority_rotation_open|upgrade_pending"}) > 0`,
+			Expr:    `max by (code) (atoll_problems{code=~"not_reported|node_unreachable|metadata_node_down|too_few_in_sync|replica_not_in_sync|min_insync_low|failover_off|node_draining|zone_risk|standby_.+|primary_in_standby|region_switch_stuck|disk_low|backup_failing|backup_unprunable|namespace_at_limit|namespace_dominates_node|shard_at_limit|shard_large|shard_busy|import_stalled|housekeeping_failing|move_behind|move_blocked|stray_copy|authority_rotation_open|upgrade_pending|metadata_outdated|lost_changes|shard_refusals"}) > 0`,
 			Summary: "atoll status has listed the problem {{ $labels.code }} for 15 minutes",
 		}},
 	},

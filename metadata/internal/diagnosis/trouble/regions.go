@@ -46,6 +46,6 @@ var regionTroubles = []Trouble{
 		Title:    "A promotion lost changes",
 		Meaning:  "A node has returned with changes of the metadata that a promotion lost. If the problem names a namespace, its clients need a new token.",
 		Action:   "Repeat what you still want, and then run `atoll region lost-changes --dismiss`.",
-		Problems: []Problem{{Kind: LostChanges, Code: "lost_changes", Severity: warning, NoAlert: true}},
+		Problems: []Problem{{Kind: LostChanges, Code: "lost_changes", Severity: warning}},
 	},
 }

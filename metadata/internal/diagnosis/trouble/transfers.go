@@ -68,7 +68,7 @@ var transferTroubles = []Trouble{
 	},
 	{
 		Title:    "An import or export has stalled",
-		Meaning:  "An import or a [live export](docs/reference/export.md) has no connection, or has not advanced for a minute.",
+		Meaning:  "An import or a [live export](docs/reference/export.md#a-stalled-export) has no connection, or has not advanced for a minute.",
 		Action:   "Run it again to resume it, or give it up with the command that `atoll status` prints.",
 		Problems: []Problem{{Kind: ImportStalled, Code: "import_stalled", Severity: warning}},
 	},

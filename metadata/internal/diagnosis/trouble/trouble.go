@@ -36,7 +36,6 @@ type Problem struct {
 	Kind     Kind
 	Code     string
 	Severity string
-	NoAlert  bool // Its row has no alert, and AtollProblem leaves it out too.
 	Forms    []Form
 }
 

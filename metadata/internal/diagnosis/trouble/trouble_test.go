@@ -134,9 +134,8 @@ func TestAlertsCoverTheProblems(t *testing.T) {
 	}
 	for _, row := range allTroubles() {
 		for _, p := range row.Problems {
-			covered := len(row.Alerts) > 0 || selectedBy[p.Code] == catchAll
-			if covered == p.NoAlert {
-				t.Errorf("%s needs either NoAlert, or an alert: one in its row, or its code in the expression of %s", p.Code, catchAll)
+			if len(row.Alerts) == 0 && selectedBy[p.Code] != catchAll {
+				t.Errorf("%s needs an alert: one in its row, or its code in the expression of %s", p.Code, catchAll)
 			}
 		}
 	}
