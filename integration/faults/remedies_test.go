@@ -25,6 +25,7 @@ type remedy struct {
 var remedies = []remedy{
 	{[]string{"region", "promote"}, (*episodeRun).accountForPromotion},
 	{[]string{"group", "set-primary", "--accept-loss"}, (*episodeRun).accountForForcedFailover},
+	{[]string{"group", "promote", "--accept-loss"}, (*episodeRun).accountForForcedFailover}, // The name in raftfsm's refusals.
 	{[]string{"meta", "recover"}, (*episodeRun).accountForMetadataRecovery},
 }
 

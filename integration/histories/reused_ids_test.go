@@ -149,7 +149,7 @@ func (b *testbed) checkNoForeignKey() {
 	b.checkIsolation([]string{"lost"})
 }
 
-var advisedCommand = regexp.MustCompile(`atoll (meta recover|(?:ns assign|(?:\w+ )?promote) [\w-]+(?: --[a-z-]+| \d+| \w+-\d)*)`)
+var advisedCommand = regexp.MustCompile(`atoll (meta recover|(?:ns assign|group set-primary|(?:\w+ )?promote) [\w-]+(?: --[a-z-]+| \d+| \w+-\d)*)`)
 
 // followAdvice runs the first command that the problems name, until only lost writes are left.
 func (b *testbed) followAdvice() {

@@ -49,7 +49,7 @@ func testSpeedNamespaceHeap(t *testing.T) {
 	second, before := meta.AddGroup(t, 0, nil), [3]int64{liveHeap(t, profiles[0]), liveHeap(t, profiles[1])}
 	other := second.Join("--pprof-addr", profiles[2])
 	before[2] = liveHeap(t, profiles[2])
-	meta.MustCLI("group", "evacuate", "2") // All namespaces go to group 1.
+	meta.MustCLI("group", "drain", "2") // All namespaces go to group 1. ATOLL_PROGRAM may be a release without "evacuate".
 
 	createTenants(t, admin, 64, 1, count)
 	meta.CreateNamespace("last") // It returns once both data nodes know all namespaces.

@@ -120,7 +120,7 @@ func (p *Process) SwitchOverTo(id string) {
 		}
 		return err
 	})
-	p.MustCLI("group", "promote", arg, id)
+	p.MustCLI("group", "set-primary", arg, id)
 }
 
 // SwitchOverWithRetries makes a data node the primary in a cluster whose timeouts can't be lengthened, such as one with
@@ -128,7 +128,7 @@ func (p *Process) SwitchOverTo(id string) {
 func (p *Process) SwitchOverWithRetries(id string) {
 	p.T.Helper()
 	p.RetryUntil("led by "+id, func(context.Context) error {
-		_, stderr, err := p.CLI("group", "promote", "1", id)
+		_, stderr, err := p.CLI("group", "promote", "1", id) // Earlier releases don't know set-primary.
 		if err != nil && !strings.Contains(stderr, "is the primary already") {
 			return fmt.Errorf("%w: %s", err, stderr)
 		}
