@@ -21,7 +21,7 @@ func failoverSpecs() []family.Spec {
 	}}
 }
 
-const errFailoverForce = Error("ERR FAILOVER FORCE is not supported: to promote a replica that lacks some writes, use atoll group set-primary --accept-loss")
+const errFailoverForce = Error("ERR FAILOVER FORCE is not supported: to force a failover to a replica that lacks some writes, use atoll group set-primary --accept-loss")
 
 // failoverCommand implements FAILOVER, with the same errors as Redis. Redis replies at once, whereas this command replies when
 // the new primary has taken over.

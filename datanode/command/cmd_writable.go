@@ -117,7 +117,7 @@ func (c *Ctx) probeWritable(from ForwardOrigin, g *atollpb.Group, self string) {
 		c.Out.Error(fmt.Sprintf("READONLY the primary %q can't be reached from this replica: %s", g.GetPrimary(), standby.Advice))
 		return
 	}
-	c.Out.Error(fmt.Sprintf("READONLY the primary %q can't be reached from this replica: start it, or promote this node and lose the writes that it hasn't received: "+
+	c.Out.Error(fmt.Sprintf("READONLY the primary %q can't be reached from this replica: start it, or make this node the primary and lose the writes that it hasn't received: "+
 		"atoll group set-primary %d %s --accept-loss", g.GetPrimary(), g.GetId(), self))
 }
 

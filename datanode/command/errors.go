@@ -59,7 +59,7 @@ const (
 	errReplyLarge         = Error("LIMIT reply: the reply exceeds the node's output-max or client-memory limit, the connection ends")
 	errReplyLost          = Error("MAYBE the command may have been executed: its reply exceeds the node's output-max or client-memory limit, the connection ends")
 	errFailingOver        = Error("TRYAGAIN the primary can't be reached from this replica, and no new primary has been chosen yet, nothing was written: see atoll group status")
-	errNoPrimary          = Error("READONLY the primary can't be reached from this replica, nothing was written: start the primary, or promote a replica with atoll group set-primary")
+	errNoPrimary          = Error("READONLY the primary can't be reached from this replica, nothing was written: start the primary, or choose another with atoll group set-primary")
 	errNoPrimaryOnStandby = Error("READONLY the primary can't be reached from this replica, nothing was written: " + standby.Advice)
 )
 

@@ -46,7 +46,7 @@ func TestForwardErrors(t *testing.T) {
 	s := replica.Session(t, commandtest.AWriteSecret)
 	write := func() string { return replica.Pipeline(t, s, []string{"SET", "a", "1"}, []string{"SET", "b", "1"}) }
 	ok := command.ForwardReply{RESP: []byte("+OK\r\n"), Index: 7}
-	const maybe, away = "-MAYBE the write may or may not have been done\r\n", "-READONLY the primary can't be reached from this replica, nothing was written: start the primary, or promote a replica with atoll group set-primary\r\n"
+	const maybe, away = "-MAYBE the write may or may not have been done\r\n", "-READONLY the primary can't be reached from this replica, nothing was written: start the primary, or choose another with atoll group set-primary\r\n"
 	for _, tt := range []struct {
 		name    string
 		replies []command.ForwardReply

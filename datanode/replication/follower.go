@@ -179,7 +179,7 @@ func (f *follower) detectDivergence() {
 // because replicas may return stale data anyway. In a legacy group, the node stops serving until a log stream or a full
 // sync has repaired the data.
 func (f *follower) handleDivergence(why string) {
-	reason := "this node's data belongs to another replication history: " + why
+	reason := "this node needs a full sync, which is normal after a failover or a restore: " + why
 	if f.m.placement().Group.GetRecord() != nil {
 		f.m.blocked.CompareAndSwap(&f.m.starting, nil)
 		f.m.setState(atollpb.NodeState_NODE_STATE_SERVING, reason)

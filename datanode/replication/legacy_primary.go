@@ -46,7 +46,7 @@ func (n legacyNote) encodeWithChecksum() ([]byte, error) {
 // reasonNewerData returns the status of a node whose data is newer than the restored metadata, and which can't tell whether
 // another node has still newer data.
 func reasonNewerData(group uint32) string {
-	return fmt.Sprintf("the metadata was restored from a backup that is older than this data: promote the node that has the newest data (atoll group set-primary %d NODE --accept-loss)", group)
+	return fmt.Sprintf("the metadata was restored from a backup that is older than this data: make the node with the newest data the primary (atoll group set-primary %d NODE --accept-loss)", group)
 }
 
 // legacyLead makes this node the primary of the current epoch, or takes one step towards that. It is for legacy groups,
@@ -144,13 +144,13 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 		s.StopWrites(store.Quiesced)
 		m.updateStatus(func(st *Status) {
 			st.State = atollpb.NodeState_NODE_STATE_SERVING
-			st.Note = "writes are paused for the promotion of " + p.GetTarget()
+			st.Note = "writes are paused for the switchover to " + p.GetTarget()
 			st.Quiesced = p.GetRevision()
 		})
 		return nil
 	}
 	if s.Role() == store.Quiesced {
-		m.cfg.Logger.Info("the promotion was given up; taking writes again", "epoch", g.GetEpoch())
+		m.cfg.Logger.Info("the switchover was given up; taking writes again", "epoch", g.GetEpoch())
 		s.ResumeAsPrimary()
 	}
 	m.updateStatus(func(st *Status) {

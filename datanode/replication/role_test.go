@@ -2,6 +2,7 @@ package replication
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -56,6 +57,9 @@ func TestReplicaAlone(t *testing.T) {
 		eventually(t, "the replica to serve", b.ready)
 		c.force(a, "h2", b)
 		eventually(t, "the replica to see the other history", func() bool { return b.member.BlockedReason() != nil })
+		if why := *b.member.BlockedReason(); !strings.Contains(why, "which is normal after") {
+			t.Errorf("the reason reads like damage: %s", why)
+		}
 		if st := b.member.Status(); st.State == atollpb.NodeState_NODE_STATE_SERVING {
 			t.Errorf("status %+v of a node that answers LOADING", st)
 		}

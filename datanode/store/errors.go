@@ -11,7 +11,7 @@ var (
 	// written.
 	ErrNotPrimary = errors.New("this node is not the primary")
 	// ErrQuiesced is returned by Commit during a planned switchover to another primary. Nothing was written.
-	ErrQuiesced = errors.New("writes are paused for a promotion")
+	ErrQuiesced = errors.New("writes are paused for a switchover")
 	// ErrPrimaryUnconfirmed is returned by Commit while the node can't be sure that it is still the primary, because it
 	// has no lease or hasn't yet heard from enough replicas. Nothing was written.
 	ErrPrimaryUnconfirmed = errors.New("this node can't confirm that it is still the primary of its group")

@@ -19,7 +19,7 @@ import (
 const inSyncLagMax = time.Minute
 
 // errMayBeLost means that the archived log may have abandoned entries before the target time.
-var errMayBeLost = errors.New("a forced promotion may have lost writes of that time, and the archived log has a gap where it would show which")
+var errMayBeLost = errors.New("a forced failover may have lost writes of that time, and the archived log has a gap where it would show which")
 
 // checkForcedFailover returns errMayBeLost unless a replay onto b up to a time is known to have only entries that the next forced
 // failover has kept. b must be a result of newestBefore.

@@ -36,7 +36,7 @@ const (
 	errForeign     = family.Error("RESYNC the cursor was altered, or belongs to another namespace or cluster" + startAgain)
 	errMoved       = family.Error("RESYNC the keys have been moved or split since this cursor, or it belongs to another shard" + startAgain)
 	errOutdated    = family.Error("RESYNC the log no longer has the changes since this cursor" + startAgain)
-	errLost        = family.Error("RESYNC writes before this cursor may have been lost by a forced promotion, a power failure or a restore" + startAgain)
+	errLost        = family.Error("RESYNC writes before this cursor may have been lost by a forced failover, a power failure or a restore" + startAgain)
 	errUnreadable  = family.Error("RESYNC this node can't read its log" + startAgain)
 	errBehind      = family.Error("TRYAGAIN this replica has not reached the cursor yet")
 	errUncommitted = family.Error("TRYAGAIN the group has not confirmed this node's latest writes yet")
