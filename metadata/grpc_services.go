@@ -194,7 +194,7 @@ func (s *metadataService) checkPrimaryHasNewestData(ctx context.Context, r *atol
 			return status.Errorf(codes.Unavailable, "the metadata is older than this node's data, and node %q may have newer data: start that node, or remove it (atoll node remove)", report.NodeId)
 		case report.Written.GetEpoch() > r.DataEpoch:
 			return status.Errorf(codes.Unavailable, "the metadata is older than this node's data, and node %q has newer data: "+
-				"promote that node with atoll group set-primary %d %s --accept-loss", report.NodeId, group.Id, report.NodeId)
+				"make that node the primary with atoll group set-primary %d %s --accept-loss", report.NodeId, group.Id, report.NodeId)
 		}
 	}
 	return nil

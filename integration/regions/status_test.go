@@ -133,7 +133,7 @@ func TestForcedStandbyPrimarySwitchesBack(t *testing.T) {
 		token := meta.CreateNamespace("acme")
 		awaitPrinted(meta, "status", `^OK`)
 		active.Kill()
-		awaitPrinted(meta, "group set-primary --accept-loss", `a standby \(west-data-1\) is promoted only by name`)
+		awaitPrinted(meta, "group set-primary --accept-loss", `a standby \(west-data-1\) becomes the primary only if it is named`)
 		wantExitZero(meta, "group set-primary west-data-1 --accept-loss")
 		awaitPrinted(meta, "status", `^WARNING`, `primary_in_standby`)
 		_, err := r.West.Groups[0][0].Do(t.Context(), token, "SET", "key", "from the standby")

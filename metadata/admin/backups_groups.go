@@ -23,7 +23,7 @@ type backupAnswer struct {
 
 // sendBackupRequests sends a request to the data node that is in charge of a group's backups, or to that of every group if
 // group is 0. It returns at least one answer, ordered by group, and fails if any group fails. A request that names a
-// backup only needs the answer of the group that has this backup. A drained group that was stopped is left out, or is
+// backup only needs the answer of the group that has this backup. An evacuated group that was stopped is left out, or is
 // "not found" if it was asked for.
 func (a *api) sendBackupRequests(ctx context.Context, group uint32, op atollpb.BackupsOp, name string) ([]backupAnswer, error) {
 	state := callerOf(ctx).state
@@ -65,7 +65,7 @@ func (a *api) sendBackupRequests(ctx context.Context, group uint32, op atollpb.B
 		return got.err != nil && got.err.Code() == adminapi.CodeUnavailable && state.IsGroupDrained(got.group)
 	}
 	if answers = slices.DeleteFunc(answers, stopped); len(answers) == 0 {
-		return nil, newProblem(adminapi.CodeNotFound, "the backups of group %d can't be accessed, because the group is drained, and its nodes are stopped", group)
+		return nil, newProblem(adminapi.CodeNotFound, "the backups of group %d can't be accessed, because the group is evacuated, and its nodes are stopped", group)
 	}
 	if i := slices.IndexFunc(answers, func(got backupAnswer) bool { return got.err == nil }); i >= 0 && name != "" {
 		return answers[i : i+1], nil

@@ -31,7 +31,7 @@ func (a *api) changePrimary(ctx context.Context, in *changePrimaryInput) (*reply
 		return nil, err
 	}
 	if in.Body.Insist && !in.Body.AcceptLoss {
-		return nil, newProblem(adminapi.CodeInvalid, "insist requires accept_loss: set both to force a promotion that may lose writes, or omit insist")
+		return nil, newProblem(adminapi.CodeInvalid, "insist requires accept_loss: set both to force a failover that may lose writes, or omit insist")
 	}
 	o, target, lost := a.proposeOptions(ctx, in.ChangeParams), in.Body.Target, uint64(0)
 	// a retry gets the remembered result, whatever the group's state is now
@@ -68,7 +68,7 @@ func (a *api) changePrimary(ctx context.Context, in *changePrimaryInput) (*reply
 // checkPrimaryChange makes the checks of the controller and of the state machine, and changes nothing.
 func (a *api) checkPrimaryChange(ctx context.Context, target string, acceptLoss bool) error {
 	if a.PlanPromotion == nil {
-		return newProblem(adminapi.CodePrecondition, "this server has no dry run of a promotion")
+		return newProblem(adminapi.CodePrecondition, "this server has no dry run of a change of primary")
 	}
 	command, err := a.PlanPromotion(ctx, target, acceptLoss, a.proposeOptions(ctx, ChangeParams{}))
 	if err != nil {
@@ -255,11 +255,11 @@ func (c candidates) checkForcedFailover(target string) error {
 	}
 	best := slices.MaxFunc(better, c.compare)
 	entries, _ := c.entriesAhead(best, target)
-	insist := fmt.Sprintf("use --insist to promote node %q anyway", target)
+	insist := fmt.Sprintf("use --insist to choose node %q anyway", target)
 	if !c.isLive(best) {
-		return fmt.Errorf("%s; start it and promote it instead; %s", c.describeUnresponsive(best, target, lossless), insist)
+		return fmt.Errorf("%s; start it and make it the primary instead; %s", c.describeUnresponsive(best, target, lossless), insist)
 	}
-	instead := "promote it instead"
+	instead := "make it the primary instead"
 	if best == c.group.Primary {
 		instead = "it is the current primary, so omit --accept-loss to switch over without losing writes"
 	}
@@ -327,5 +327,5 @@ func (c candidates) describeStandbys(state *raftfsm.State, acceptLoss bool) stri
 	if onlyStandbys && !acceptLoss && c.isLive(c.group.Primary) {
 		return "; its other nodes are standbys, so use atoll region switch " + name + ", which loses nothing"
 	}
-	return "; a standby (" + strings.Join(standbys, ", ") + ") is promoted only by name, with --accept-loss"
+	return "; a standby (" + strings.Join(standbys, ", ") + ") becomes the primary only if it is named, with --accept-loss"
 }

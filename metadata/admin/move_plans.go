@@ -17,7 +17,7 @@ import (
 )
 
 func (a *api) registerMovePlans(h huma.API) {
-	register(h, http.MethodPost, "/v1/groups/{id}/drain", "drain-group", "Stop placing namespaces in a group, and move its namespaces to other groups", a.drainGroup)
+	register(h, http.MethodPost, "/v1/groups/{id}/drain", "drain-group", "Evacuate a group: move its namespaces to other groups, and place no new ones in it", a.evacuateGroup)
 	register(h, http.MethodPost, "/v1/cluster/balance", "balance-cluster", "Move namespaces to even out the groups' bytes and load", a.balanceCluster)
 }
 
@@ -28,7 +28,7 @@ type PlanInput struct {
 	Body adminapi.PlanMoves
 }
 
-type drainGroupInput struct {
+type evacuateGroupInput struct {
 	GroupInput
 	PlanInput
 }
@@ -44,7 +44,7 @@ type movePlan struct {
 	notes   []string
 }
 
-func (a *api) drainGroup(ctx context.Context, in *drainGroupInput) (*reply[adminapi.MovePlan], error) {
+func (a *api) evacuateGroup(ctx context.Context, in *evacuateGroupInput) (*reply[adminapi.MovePlan], error) {
 	g, err := in.groupOf(callerOf(ctx).state)
 	if err != nil {
 		return nil, err
@@ -57,7 +57,7 @@ func (a *api) drainGroup(ctx context.Context, in *drainGroupInput) (*reply[admin
 	for n := range plan.state.ReshardingNamespaces() {
 		for _, s := range raftfsm.ActiveShards(n) {
 			if s.Owner() == g.Id || slices.ContainsFunc(placement.Planned(n.Reshard, s.Slots), func(l placement.Location) bool { return l.Group == g.Id }) {
-				plan.skipped = append(plan.skipped, skippedShard(s, g.Id, "the namespace is being resharded: drain the group afterwards"))
+				plan.skipped = append(plan.skipped, skippedShard(s, g.Id, "the namespace is being resharded: evacuate the group afterwards"))
 			}
 		}
 	}
@@ -68,8 +68,8 @@ func (a *api) drainGroup(ctx context.Context, in *drainGroupInput) (*reply[admin
 	return a.queueMoves(ctx, plan, &in.PlanInput)
 }
 
-// newMovePlan returns a plan without moves, for the drain of a group, or for a balance if drained is 0.
-func (a *api) newMovePlan(ctx context.Context, drained uint32, in *PlanInput) (*movePlan, error) {
+// newMovePlan returns a plan without moves, for the evacuation of a group, or for a balance if evacuated is 0.
+func (a *api) newMovePlan(ctx context.Context, evacuated uint32, in *PlanInput) (*movePlan, error) {
 	state, selector := callerOf(ctx).state, labelsOf(in.Body.GroupSelector)
 	groups := slices.DeleteFunc(slices.Collect(state.Groups()), func(g *atollpb.Group) bool { return !raftfsm.GroupHasLabels(g, selector) })
 	if len(groups) == 0 {
@@ -81,9 +81,9 @@ func (a *api) newMovePlan(ctx context.Context, drained uint32, in *PlanInput) (*
 	}
 	return &movePlan{
 		clusterUsage: usage,
-		groups:       slices.DeleteFunc(groups, func(g *atollpb.Group) bool { return g.Id == drained || g.Draining || raftfsm.Vacant(g) }),
+		groups:       slices.DeleteFunc(groups, func(g *atollpb.Group) bool { return g.Id == evacuated || g.Draining || raftfsm.Vacant(g) }),
 		movesMax:     cmp.Or(int(in.Body.MovesMax), raftfsm.MovesMax),
-		command:      &raftfsm.RequestMoves{BytesPerSecond: in.Body.BytesPerSecond, Force: in.Body.Force, Drain: drained},
+		command:      &raftfsm.RequestMoves{BytesPerSecond: in.Body.BytesPerSecond, Force: in.Body.Force, Drain: evacuated},
 	}, nil
 }
 
@@ -138,7 +138,7 @@ func (a *api) queueMoves(ctx context.Context, plan *movePlan, in *PlanInput) (*r
 		s := state.Shard(placement.ShardID(usage.ID))
 		p := s.Placement
 		if queued && p.GetRequest().GetRevision() == result.Revision || isMoving(p) && placement.Owner(p) == plan.command.Drain {
-			out.Moves = append(out.Moves, adminapi.PlannedMove{Move: *moveJSON(s, nil), Bytes: usage.Bytes, CommandsPerSecond: usage.Load})
+			out.Moves = append(out.Moves, adminapi.PlannedMove{Move: *moveJSON(s, nil), Bytes: usage.Bytes, CommandsPerSecond: usage.Load, LoadUnknown: !plan.hasLoad})
 		}
 	}
 	for n := range state.NamespacesInGracePeriod(0) {
@@ -150,11 +150,11 @@ func (a *api) queueMoves(ctx context.Context, plan *movePlan, in *PlanInput) (*r
 	return &reply[adminapi.MovePlan]{out}, nil
 }
 
-// unplannedShards returns the shards that a drain leaves in its group although the planner hasn't skipped them. state has
-// the drain.
+// unplannedShards returns the shards that an evacuation leaves in its group although the planner hasn't skipped them. state has
+// the evacuation.
 func (p *movePlan) unplannedShards(state *raftfsm.State) (missed []adminapi.Skipped) {
-	drained, skipped := p.command.Drain, map[adminapi.Skipped]bool{}
-	if drained == 0 {
+	evacuated, skipped := p.command.Drain, map[adminapi.Skipped]bool{}
+	if evacuated == 0 {
 		return nil
 	}
 	for _, s := range p.skipped {
@@ -164,11 +164,11 @@ func (p *movePlan) unplannedShards(state *raftfsm.State) (missed []adminapi.Skip
 	for n := range state.Namespaces("") {
 		for _, s := range raftfsm.ActiveShards(n) {
 			switch {
-			case skipped[skippedShard(s, drained, "")]:
-			case placement.Moving(s.Placement) && slices.Contains(placement.Targets(s.Placement.Request), drained):
-				missed = append(missed, skippedShard(s, drained, "it is being moved to this group: cancel that move, or drain the group again"))
-			case !isMoving(s.Placement) && s.Owner() == drained && n.Id != state.Cluster().DefaultNamespaceId:
-				missed = append(missed, skippedShard(s, drained, "it arrived in the group after the plan was made: drain the group again"))
+			case skipped[skippedShard(s, evacuated, "")]:
+			case placement.Moving(s.Placement) && slices.Contains(placement.Targets(s.Placement.Request), evacuated):
+				missed = append(missed, skippedShard(s, evacuated, "it is being moved to this group: cancel that move, or evacuate the group again"))
+			case !isMoving(s.Placement) && s.Owner() == evacuated && n.Id != state.Cluster().DefaultNamespaceId:
+				missed = append(missed, skippedShard(s, evacuated, "it arrived in the group after the plan was made: evacuate the group again"))
 			}
 		}
 	}

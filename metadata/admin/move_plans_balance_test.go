@@ -151,6 +151,19 @@ func TestBalanceUsesTheLastHour(t *testing.T) {
 	})
 }
 
+func TestPlanMarksUnknownLoad(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		w := newUnevenWorld(t, 5)
+		for minutes, unknown := range map[uint64]bool{9: true, 10: false} {
+			w.loads = []*atollpb.ShardLoad{{ShardId: w.source.NamespaceUses[0].NamespaceId, CoveredMs: minutes * 60_000}}
+			plan, err := w.client.Balance(t.Context(), adminapi.PlanMoves{}, adminapi.DryRun())
+			if err != nil || len(plan.Moves) == 0 || plan.Moves[0].LoadUnknown != unknown {
+				t.Errorf("%d minutes: got %+v, %v; want load_unknown %v", minutes, plan, err, unknown)
+			}
+		}
+	})
+}
+
 func TestOverlappingBalances(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		w := newUnevenWorld(t, 5)

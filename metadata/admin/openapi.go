@@ -38,7 +38,7 @@ var tags = []struct {
 	{"Data", "A namespace's keys, commands and slow log.", []string{"/keys", "/commands", "/slowlog"}},
 	{"Namespaces", "Tenants, with their limits, durability and usage.", []string{"/namespaces"}},
 	{"Nodes", "Data nodes, metadata nodes, and the join tokens that admit them.", []string{"/nodes", "/metadata-nodes", "/invites"}},
-	{"Groups", "Sets of data nodes that hold the same data: failover settings and promotions.", []string{"/groups"}},
+	{"Groups", "Sets of data nodes that hold the same data: failover settings, changes of primary and evacuation.", []string{"/groups"}},
 	{"Regions", "Standby regions: their lag, planned switches and promotions.", []string{"/regions"}},
 	{"Backups", "Scheduled backups of the data, and backups of the metadata.", []string{"/backup"}},
 	{"Events", "The audit log, and streams of changes as server-sent events.", []string{"/audit", "/events", "/watch"}},

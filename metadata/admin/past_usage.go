@@ -11,7 +11,7 @@ import (
 
 // PeriodParams selects a period of the past usage.
 type PeriodParams struct {
-	Period string `query:"period" enum:"1h,24h,7d,30d" doc:"how far back the history goes; 1h is the default. A point covers 30 seconds for 1h, 5 minutes for 24h, and otherwise an hour"`
+	Period string `query:"period" enum:"1h,24h,7d,30d" doc:"how far back the past usage goes; 1h is the default. A point covers 30 seconds for 1h, 5 minutes for 24h, and otherwise an hour"`
 }
 
 type namespacePastUsageInput struct {

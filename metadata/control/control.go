@@ -344,27 +344,27 @@ func checkNewPrimary(cluster *atollpb.ClusterInfo, group *atollpb.Group, reports
 	better := replicaAhead(group, reports, t)
 	switch {
 	case !t.Live:
-		return refuse("node %q has not reported within %v: it can't be promoted", target, liveMax)
+		return refuse("node %q has not reported within %v: it can't become the primary", target, liveMax)
 	// The metadata was restored from a backup that is older than the target's data.
 	case acceptLoss && t.Written.GetEpoch() > group.Epoch:
 		return nil
 	case wasSetAside(cluster, group, t.Written):
-		return refuse("node %q holds data from before the metadata was recovered, whose ids may now belong to other namespaces: it can't be promoted", target)
+		return refuse("node %q holds data from before the metadata was recovered, whose ids may now belong to other namespaces: it can't become the primary", target)
 	case acceptLoss && awaitsPromotedData(group, t, find(group.Primary)):
 		return nil
 	// No node of a halted group serves.
 	case acceptLoss && group.Record.GetWitness() != "" && t.Written.GetHistoryId() == group.HistoryId:
 		return nil
 	case t.State != atollpb.NodeState_NODE_STATE_SERVING && !(acceptLoss && awaitsCommit(t)):
-		return refuse("node %q is not serving yet: it can't be promoted", target)
+		return refuse("node %q is not serving yet: it can't become the primary", target)
 	case t.Written.GetHistoryId() != group.HistoryId:
-		return refuse("node %q holds data from another replication history than its group's: it can't be promoted", target)
+		return refuse("node %q holds data from another replication history than its group's: it can't become the primary", target)
 	case t.Syncing && !acceptLoss:
-		return refuse("node %q is in a full sync: it can't be promoted until that has finished", target)
+		return refuse("node %q is in a full sync: it can't become the primary until that has finished", target)
 	case t.Syncing && better != "":
 		return refuse("node %q is in a full sync, and its data is out of date: node %q has newer data", target, better)
 	case !acceptLoss && !find(group.Primary).Live && !replaceable(group, target):
-		return refuse("the primary, node %q, has not reported within %v: promoting without it may lose acknowledged writes, and requires atoll group set-primary --accept-loss", group.Primary, liveMax)
+		return refuse("the primary, node %q, has not reported within %v: replacing it may lose acknowledged writes, and requires atoll group set-primary --accept-loss", group.Primary, liveMax)
 	}
 	return nil
 }

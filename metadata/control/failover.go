@@ -357,7 +357,7 @@ func (fc *failoverController) markStuckIfPrimaryLost(r group.Record) {
 	case !lost:
 		fc.setStuck("")
 	case r.Failover == group.Off:
-		fc.setStuck(fmt.Sprintf("failover is off, and the primary, node %s, can't be reached: start it, or promote another node", r.Primary.Node))
+		fc.setStuck(fmt.Sprintf("failover is off, and the primary, node %s, can't be reached: start it, or make another node the primary", r.Primary.Node))
 	case r.PrimaryIsAlone():
 		fc.setStuck(startOneOf + r.Primary.Node)
 	}

@@ -89,7 +89,7 @@ func ChooseGroups(ctx context.Context, state *raftfsm.State, readReports func(co
 	case matching == 0:
 		return refuse("group_selector", "no group has the labels that group_selector requires: see atoll group list")
 	case len(candidates) == 0:
-		return refuse("group", "no group accepts new namespaces: each of the %d eligible groups is draining or has no nodes (see atoll group list)", matching)
+		return refuse("group", "no group accepts new namespaces: each of the %d eligible groups is being evacuated or has no nodes (see atoll group list)", matching)
 	case len(candidates) == 1:
 		return slices.Repeat([]uint32{state.GroupIDForCommand(candidates[0].Id)}, c.Count), nil
 	}

@@ -51,7 +51,7 @@ func Metrics(controller func() *Controller) []prometheus.Collector {
 		of("atoll_control_nodes", "Registered data nodes. Reported by the metadata leader.", func(r reading) float64 { return float64(r.registered) }),
 		of("atoll_control_live_nodes", "Data nodes that reported in the last 3 s. Reported by the metadata leader.", func(r reading) float64 { return float64(r.live) }),
 		of("atoll_control_serving_nodes", "Live data nodes that are serving and that accept or forward writes. Reported by the metadata leader.", func(r reading) float64 { return float64(r.serving) }),
-		of("atoll_control_primary_serving", "1 while the primary of every group with nodes is live and serving, whether or not it is scraped. Drained groups don't count. Reported by the metadata leader.", func(r reading) float64 { return metric.Bool(r.groups > 0 && r.withPrimary == r.groups) }),
+		of("atoll_control_primary_serving", "1 while the primary of every group with nodes is live and serving, whether or not it is scraped. Evacuated groups don't count. Reported by the metadata leader.", func(r reading) float64 { return metric.Bool(r.groups > 0 && r.withPrimary == r.groups) }),
 	)}
 }
 
@@ -84,7 +84,7 @@ func groups(controller func() *Controller) prometheus.Collector {
 			}
 		}
 	},
-		metric.Of("atoll_group_stuck", "1 while the group has no responding primary and no other node can replace it. A drained group has no series. Reported by the metadata leader.", func(s *GroupState) float64 { return metric.Bool(s.Stuck != "") }),
+		metric.Of("atoll_group_stuck", "1 while the group has no responding primary and no other node can replace it. An evacuated group has no series. Reported by the metadata leader.", func(s *GroupState) float64 { return metric.Bool(s.Stuck != "") }),
 		metric.Of("atoll_group_failover_seconds", "Time from detecting the need for the last failover to deciding it. 0 if there has been none under this metadata leader.", func(s *GroupState) float64 {
 			return (time.Duration(s.GetLast().GetDecidedUs()) * time.Microsecond).Seconds()
 		}),
@@ -114,7 +114,7 @@ func groupSizes(controller func() *Controller) prometheus.Collector {
 	},
 		metric.Of("atoll_group_namespaces", "Namespaces that the group owns, wholly or in part. Reported by the metadata leader.", func(s groupSize) float64 { return float64(s.namespaces) }),
 		metric.Of("atoll_group_free_bytes", "The least free disk space among the group's live members. Reported by the metadata leader.", func(s groupSize) float64 { return float64(s.FreeBytes) }),
-		metric.Of("atoll_group_draining", "1 while the group takes no new namespaces. Reported by the metadata leader.", func(s groupSize) float64 { return metric.Bool(s.draining) }),
+		metric.Of("atoll_group_draining", "1 while the group takes no new namespaces, because it is being evacuated or is evacuated. Reported by the metadata leader.", func(s groupSize) float64 { return metric.Bool(s.draining) }),
 	)
 }
 
@@ -148,7 +148,7 @@ func groupPrimaries(controller func() *Controller) prometheus.Collector {
 				emit(serving, strconv.FormatUint(uint64(g.Id), 10))
 			}
 		}
-	}, metric.Of("atoll_group_primary_serving", "1 while the group's primary is live and serving. A group without nodes has no series, nor has a drained group that was stopped. Reported by the metadata leader.", metric.Bool))
+	}, metric.Of("atoll_group_primary_serving", "1 while the group's primary is live and serving. A group without nodes has no series, nor has an evacuated group that was stopped. Reported by the metadata leader.", metric.Bool))
 }
 
 func drainedGroups(controller func() *Controller) prometheus.Collector {
@@ -161,7 +161,7 @@ func drainedGroups(controller func() *Controller) prometheus.Collector {
 		for g := range state.Groups() {
 			emit(state.IsGroupDrained(g.Id), strconv.FormatUint(uint64(g.Id), 10))
 		}
-	}, metric.Of("atoll_group_drained", "1 while the group is draining and owns no active namespace, so that its nodes may be stopped. Reported by the metadata leader.", metric.Bool))
+	}, metric.Of("atoll_group_drained", "1 while the group is evacuated: it takes no new namespaces and owns no active one, so that its nodes may be stopped. Reported by the metadata leader.", metric.Bool))
 }
 
 // inSyncReading holds the number of live members in a group's in-sync set, and the minimum that replicated writes need.

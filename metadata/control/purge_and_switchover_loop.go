@@ -156,7 +156,7 @@ func (c *Controller) stepLegacySwitchover(ctx context.Context, term uint64, grou
 			PromotionRevision: p.Revision, TargetIncarnation: target.Incarnation, FinalIndex: final,
 		})
 		if done {
-			c.log.Info("promotion completed", "group", group.Id, "primary", p.Target, "was", group.Primary, "final_index", final)
+			c.log.Info("switchover completed", "group", group.Id, "primary", p.Target, "was", group.Primary, "final_index", final)
 		}
 		return
 	}
@@ -164,7 +164,7 @@ func (c *Controller) stepLegacySwitchover(ctx context.Context, term uint64, grou
 		return
 	}
 	if c.propose(ctx, term, &raftfsm.AbortPromotion{PromotionRevision: p.Revision}) {
-		c.log.Warn("promotion aborted: the target did not catch up in time", "group", group.Id, "target", p.Target, "after", c.config.PromotionMax)
+		c.log.Warn("switchover aborted: the target did not catch up in time", "group", group.Id, "target", p.Target, "after", c.config.PromotionMax)
 	}
 }
 

@@ -155,7 +155,7 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, sw
 	if ctx.Err() != nil {
 		return false
 	}
-	why := fmt.Sprintf("node %s has caught up, but its promotion was not confirmed", switchover.Target)
+	why := fmt.Sprintf("node %s has caught up, but the switchover was not confirmed", switchover.Target)
 	if err != nil {
 		why = fmt.Sprintf("node %s didn't catch up with the primary's log within %v: %v", switchover.Target, timeout, err)
 		fc.mu.Lock()
@@ -194,7 +194,7 @@ func replaceable(g *atollpb.Group, target string) bool {
 func (fc *failoverController) abortSwitchover(ctx context.Context, r group.Record, switchover *atollpb.Promotion, why string) {
 	fc.recordSwitchoverFailure(r, switchover, why)
 	if _, err := fc.propose(ctx, &raftfsm.AbortPromotion{PromotionRevision: switchover.Revision}); err != nil {
-		fc.log.Debug("the promotion isn't aborted", "err", err)
+		fc.log.Debug("the switchover isn't aborted", "err", err)
 	}
 }
 

@@ -138,7 +138,7 @@ func (c *Controller) fetchArchives(ctx context.Context) {
 		}
 		wg.Go(func() {
 			if err := c.fetchArchive(ctx, peer.ClusterAddr); err != nil {
-				c.log.Debug("fetch the usage history", "node_id", peer.Id, "err", err)
+				c.log.Debug("fetch the past usage", "node_id", peer.Id, "err", err)
 			}
 		})
 	}
@@ -194,7 +194,7 @@ func (c *Controller) localUsageSeries(q *atollpb.UsageQuery) *atollpb.UsageSerie
 	}
 	if !feature.PastUsage.EnabledAt(state.Format()) {
 		series.Warnings = append(series.Warnings,
-			fmt.Sprintf("until the upgrade to format version %d is finished, the history is kept only in the metadata leader's memory", feature.PastUsage.Format()))
+			fmt.Sprintf("until the upgrade to format version %d is finished, the past usage is kept only in the metadata leader's memory", feature.PastUsage.Format()))
 	}
 	switch {
 	case q.NamespaceId != 0:

@@ -11,12 +11,12 @@ type Group struct {
 	InSync           []string          `json:"in_sync" doc:"the members that a replicated or durable write waits for, including the primary; only they may become the primary"`
 	Epoch            uint64            `json:"epoch" doc:"the revision at which the current primary was appointed"`
 	HistoryID        string            `json:"history_id"`
-	Promotion        *Promotion        `json:"promotion,omitempty" doc:"the promotion in progress, if any"`
+	Promotion        *Promotion        `json:"promotion,omitempty" doc:"the switchover in progress, if any"`
 	MinInSync        uint32            `json:"min_insync,omitempty" doc:"number of members that must have a replicated or durable write; with fewer in sync, the write is refused with NOREPLICAS; absent if failover is unavailable"`
 	Failover         string            `json:"failover" enum:"on,off,waiting,unavailable" doc:"on: another member takes over if the primary fails; off: an operator has disabled failover; waiting: the primary has not yet learned that failover is on; unavailable: some node can't take part yet"`
 	FailoverAfterMs  int64             `json:"failover_after_ms,omitempty" doc:"how long a primary may be unresponsive before it is replaced, in milliseconds"`
 	Labels           map[string]string `json:"labels,omitempty" example:"{\"disk\":\"nvme\"}"`
-	Draining         bool              `json:"draining,omitempty" doc:"no namespace is placed in the group or moved to it"`
+	Draining         bool              `json:"draining,omitempty" doc:"the group is being evacuated, or is evacuated: no namespace is placed in it or moved to it"`
 	ModifiedRevision uint64            `json:"modified_revision" doc:"revision of the last change; enclosed in quotes, it is the ETag"`
 
 	PendingFailoverAfterMs int64 `json:"pending_failover_after_ms,omitempty" doc:"the lower value that failover_after_ms takes once the longer leases have ended"`
@@ -54,7 +54,7 @@ type GroupStatus struct {
 	WaitsFor     []string       `json:"waits_for,omitempty" doc:"nodes that must be ready before failover is available"`
 	Stuck        string         `json:"stuck,omitempty" doc:"why the group has no responding primary and can't get one automatically"`
 	Members      []GroupMember  `json:"members" doc:"the members, sorted by id"`
-	LastFailover *GroupFailover `json:"last_failover,omitempty" doc:"the latest primary change under the current metadata leader, or the forced promotion that began the epoch"`
+	LastFailover *GroupFailover `json:"last_failover,omitempty" doc:"the latest primary change under the current metadata leader, or the forced failover that began the epoch"`
 }
 
 // GroupMember is a node of a group.
@@ -100,11 +100,11 @@ type CreateGroup struct {
 // UpdateGroup is a request to change a group's settings. Absent fields stay unchanged.
 type UpdateGroup struct {
 	MinInSync       uint32 `json:"min_insync,omitempty" minimum:"1" maximum:"9" doc:"number of members that must have a replicated or durable write; at most the number of nodes in the group" example:"2"`
-	Failover        *bool  `json:"failover,omitempty" doc:"if false, the primary needs no lease and stays until an operator promotes another node"`
+	Failover        *bool  `json:"failover,omitempty" doc:"if false, the primary needs no lease and stays until an operator makes another node the primary"`
 	FailoverAfterMs int64  `json:"failover_after_ms,omitempty" minimum:"1" maximum:"3600000" doc:"how long a primary may be unresponsive before it is replaced, in milliseconds; from a second to an hour; a lower value is pending for about as long as the old value" example:"5000"`
 	// Labels is a pointer so that the struct stays comparable, as it was released.
 	Labels   *map[string]*string `json:"labels,omitempty" doc:"labels to set; a null value removes the label" example:"{\"disk\":\"nvme\",\"zone\":null}"`
-	Draining *bool               `json:"draining,omitempty" doc:"if true, no namespace is placed in the group or moved to it; this by itself moves nothing"`
+	Draining *bool               `json:"draining,omitempty" doc:"if true, no namespace is placed in the group or moved to it; unlike an evacuation, this moves nothing"`
 }
 
 // UpdatedGroup is the response to CreateGroup and UpdateGroup.
@@ -128,9 +128,9 @@ type UpdatedNode struct {
 
 // Promote is a request for a switchover or a forced failover to a replica.
 type Promote struct {
-	Target     string `json:"target,omitempty" minLength:"1" doc:"node id of the replica to promote; if absent, the best candidate" example:"data-2"`
-	AcceptLoss bool   `json:"accept_loss,omitempty" doc:"promote immediately, without the current primary; entries that the target has not written are lost"`
-	Insist     bool   `json:"insist,omitempty" doc:"with accept_loss, promote even if a live node or an unresponsive replica has, or may have, more entries than the target"`
+	Target     string `json:"target,omitempty" minLength:"1" doc:"node id of the replica that is to become the primary; if absent, the best candidate" example:"data-2"`
+	AcceptLoss bool   `json:"accept_loss,omitempty" doc:"force a failover at once, without the current primary; entries that the target has not written are lost"`
+	Insist     bool   `json:"insist,omitempty" doc:"with accept_loss, go ahead even if a live node or an unresponsive replica has, or may have, more entries than the target"`
 }
 
 // PromoteReply is the response to Promote. A switchover has only begun at this point: poll the group until its

@@ -19,12 +19,12 @@ const InviteTTLMax = 365 * 24 * time.Hour
 // Invite describes an invitation, which lets nodes join the cluster. It doesn't include the invitation's secret.
 type Invite struct {
 	ID        string    `json:"id" example:"5f0c9a3e7b12d846"`
-	Role      string    `json:"role" enum:"data,meta,server" doc:"role of the nodes that may use the invite; server allows any role"`
-	NodeID    string    `json:"node_id,omitempty" doc:"id of the only node that may use the invite; if absent, any new node may"`
+	Role      string    `json:"role" enum:"data,meta,server" doc:"role of the nodes that may use the invitation; server allows any role"`
+	NodeID    string    `json:"node_id,omitempty" doc:"id of the only node that may use the invitation; if absent, any new node may"`
 	Group     uint32    `json:"group,omitempty" doc:"id of the group that the data nodes join; if absent, their configuration decides"`
 	CreatedAt time.Time `json:"created_at"`
 	ExpiresAt time.Time `json:"expires_at"`
-	Uses      uint32    `json:"uses" doc:"number of nodes that have used the invite"`
+	Uses      uint32    `json:"uses" doc:"number of nodes that have used the invitation"`
 	UsesMax   uint32    `json:"uses_max"`
 }
 
@@ -37,10 +37,10 @@ type InviteList struct {
 
 // CreateInvite is a request to create an invitation, which lets new nodes join the cluster.
 type CreateInvite struct {
-	Role   string `json:"role,omitempty" enum:"data,meta,server" doc:"role of the nodes that may use the invite; the default is data" example:"data"`
-	TTLMs  int64  `json:"ttl_ms,omitempty" minimum:"0" maximum:"31536000000" doc:"milliseconds until the invite expires, at most a year; 0 means one hour" example:"3600000"`
-	Uses   uint32 `json:"uses,omitempty" minimum:"0" maximum:"100" doc:"number of nodes that may use the invite; 0 means one" example:"1"`
-	NodeID string `json:"node_id,omitempty" doc:"id of the only node that may use the invite; it may replace an existing node with that id" example:"data-1"`
+	Role   string `json:"role,omitempty" enum:"data,meta,server" doc:"role of the nodes that may use the invitation; the default is data" example:"data"`
+	TTLMs  int64  `json:"ttl_ms,omitempty" minimum:"0" maximum:"31536000000" doc:"milliseconds until the invitation expires, at most a year; 0 means one hour" example:"3600000"`
+	Uses   uint32 `json:"uses,omitempty" minimum:"0" maximum:"100" doc:"number of nodes that may use the invitation; 0 means one" example:"1"`
+	NodeID string `json:"node_id,omitempty" doc:"id of the only node that may use the invitation; it may replace an existing node with that id" example:"data-1"`
 	Group  uint32 `json:"group,omitempty" minimum:"1" maximum:"1000000" doc:"id of the group that the data nodes join; if absent, they join the group in their configuration, or group 1" example:"1"`
 }
 

@@ -6,7 +6,7 @@ import (
 	"net/http"
 )
 
-// PlanMoves is a request to drain a group, or to balance the cluster.
+// PlanMoves is a request to evacuate a group, or to balance the cluster.
 type PlanMoves struct {
 	GroupSelector  map[string]string `json:"group_selector,omitempty" doc:"only groups with all of these labels receive namespaces, and only they are balanced" example:"{\"disk\":\"nvme\"}"`
 	MovesMax       uint32            `json:"moves_max,omitempty" minimum:"1" maximum:"1024" doc:"the most moves to queue; in a balance, those that are queued or running already count too; the default is 1024" example:"100"`
@@ -17,17 +17,18 @@ type PlanMoves struct {
 // MovePlan is the response to PlanMoves. The moves are queued, and run in the background a few at a time.
 type MovePlan struct {
 	Change
-	Moves   []PlannedMove      `json:"moves" doc:"ordered by the id of the namespace, and then by slot; for a drain, this includes the group's moves that were already under way"`
-	Skipped []Skipped          `json:"skipped,omitempty" doc:"the namespaces that a drain has to leave in the group"`
+	Moves   []PlannedMove      `json:"moves" doc:"ordered by the id of the namespace, and then by slot; for an evacuation, this includes the group's moves that were already under way"`
+	Skipped []Skipped          `json:"skipped,omitempty" doc:"the namespaces that an evacuation has to leave in the group"`
 	Notes   []string           `json:"notes,omitempty" doc:"for a balance, what has restricted the plan, for display"`
-	Deleted []DeletedNamespace `json:"deleted,omitempty" doc:"for a drain, the group's deleted namespaces that can still be undeleted; the group can't be removed until they are purged"`
+	Deleted []DeletedNamespace `json:"deleted,omitempty" doc:"for an evacuation, the group's deleted namespaces that can still be undeleted; the group can't be removed until they are purged"`
 }
 
 // PlannedMove is a move with the usage of its shard.
 type PlannedMove struct {
 	Move
 	Bytes             uint64 `json:"bytes"`
-	CommandsPerSecond uint64 `json:"commands_per_second" doc:"the mean of the last hour; 0 if less than ten minutes of it are known"`
+	CommandsPerSecond uint64 `json:"commands_per_second" doc:"the mean of the last hour; 0 if load_unknown is set"`
+	LoadUnknown       bool   `json:"load_unknown,omitempty" doc:"less than ten minutes of the cluster's load are known"`
 }
 
 // Skipped is a namespace or a group that a plan leaves out.

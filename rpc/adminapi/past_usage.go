@@ -15,7 +15,7 @@ type History struct {
 	Points []HistoryPoint `json:"points" doc:"oldest first; the last may cover an interval that has not ended, and an interval that was not recorded has none"`
 
 	Marks    []HistoryMark `json:"marks,omitempty" doc:"changes of primary, promotions of regions, moves and splits, oldest first"`
-	Warnings []string      `json:"warnings,omitempty" doc:"why the history may be incomplete, or may not last; absent for tenants"`
+	Warnings []string      `json:"warnings,omitempty" doc:"why the past usage may be incomplete, or may not last; absent for tenants"`
 }
 
 // The kinds of a HistoryMark.

@@ -63,7 +63,7 @@ func CheckGroups(source, target *atollpb.Group, force bool) error {
 		}
 	}
 	if has, needs := len(target.Record.InSync), int(source.Record.MinInsync); has < needs && !force {
-		return fmt.Errorf("group %d is %w: its in-sync set has size %d, and group %d has min_insync %d (add nodes, or force the move)",
+		return fmt.Errorf("group %d is %w: its in-sync set has size %d, and group %d has min_insync %d (add nodes, or use --force)",
 			target.Id, ErrNotReady, has, source.Id, needs)
 	}
 	return nil

@@ -2,6 +2,7 @@ package placement
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -101,6 +102,9 @@ func TestCheckGroups(t *testing.T) {
 		if err := CheckGroups(group(3, 2), c.target, c.force); (err == nil) != c.ok || errors.Is(err, ErrNotReady) != c.temporary {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+	if err := CheckGroups(group(3, 2), group(1, 1), false); err == nil || !strings.Contains(err.Error(), "--force") {
+		t.Errorf("the refusal of a weaker target names no flag: %v", err)
 	}
 }
 

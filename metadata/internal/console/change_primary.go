@@ -9,12 +9,12 @@ import (
 func changePrimary(r *request) *form {
 	id := r.groupID()
 	f := &form{
-		Title: fmt.Sprint("Promote a replica of group ", id), Button: "Promote", Danger: true, Cancel: r.console.url(),
+		Title: fmt.Sprint("Change the primary of group ", id), Button: "Make primary", Danger: true, Cancel: r.console.url(),
 		Effects: []string{"A replica becomes the group's primary. In a switchover, writes wait briefly until the replica has caught up."},
 		Fields: []*field{
 			{Name: "target", Label: "New primary", Options: []option{{"", "The best replica"}}},
 			{
-				Name: "accept_loss", Label: "Method", Options: []option{{"", "Switch over"}, {"true", "Force, and accept lost writes"}},
+				Name: "accept_loss", Label: "Method", Options: []option{{"", "Switch over"}, {"true", "Force a failover, and accept lost writes"}},
 				Help: "Force it only if the primary is down and a switchover is refused.",
 			},
 		},
@@ -51,7 +51,7 @@ func changePrimary(r *request) *form {
 	f.submit = func() error {
 		in := requested()
 		if in.AcceptLoss {
-			if err := f.requireConfirmation(r, fmt.Sprint("group ", id), "a forced promotion may lose acknowledged writes"); err != nil {
+			if err := f.requireConfirmation(r, fmt.Sprint("group ", id), "a forced failover may lose acknowledged writes"); err != nil {
 				return err
 			}
 		}
@@ -61,7 +61,7 @@ func changePrimary(r *request) *form {
 		}
 		result := notice{Text: fmt.Sprintf("The primary of group %d is %s.", id, begun.Group.Primary), Warning: begun.LostUnknown}
 		if running := begun.Group.Promotion; running != nil {
-			result.Text = fmt.Sprintf("The promotion of %s has begun.", running.Target)
+			result.Text = fmt.Sprintf("The switchover to %s has begun.", running.Target)
 		}
 		if begun.LostUnknown {
 			result.Text += " " + lossWarning(begun)
@@ -72,5 +72,8 @@ func changePrimary(r *request) *form {
 }
 
 func lossWarning(p adminapi.PromoteReply) string {
-	return fmt.Sprintf("Writes may be lost: the node lacks %d of the log entries that other nodes have reported, and they may have written more.", p.LostEntries)
+	if p.LostEntries == 0 {
+		return "Writes may be lost: the node has every log entry that other nodes have reported, but they may have written more since their last reports."
+	}
+	return fmt.Sprintf("Writes may be lost: the node lacks at least %d of the log entries that other nodes have written.", p.LostEntries)
 }

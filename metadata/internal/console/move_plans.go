@@ -20,10 +20,10 @@ func balanceCluster(r *request) *form {
 	return f
 }
 
-func drainGroup(r *request) *form {
+func evacuateGroup(r *request) *form {
 	id := r.groupID()
 	f := &form{
-		Title: fmt.Sprint("Drain group ", id), Button: "Drain group", Danger: true,
+		Title: fmt.Sprint("Evacuate group ", id), Button: "Evacuate group", Danger: true,
 		Effects: []string{"The group gets no new namespaces, and its namespaces move to the other groups. The default namespace stays in group 1."},
 	}
 	f.planMoves(r, "Move only to groups with these labels", func(ctx context.Context, in adminapi.PlanMoves, options ...adminapi.Option) (adminapi.MovePlan, error) {
@@ -36,10 +36,10 @@ func drainGroup(r *request) *form {
 	return f
 }
 
-func undoDrain(r *request) *form {
+func undoEvacuation(r *request) *form {
 	id := r.groupID()
 	f := &form{
-		Title: fmt.Sprint("Stop draining group ", id), Button: "Stop draining", Cancel: r.console.url(),
+		Title: fmt.Sprint("Stop evacuating group ", id), Button: "Stop evacuating", Cancel: r.console.url(),
 		Effects: []string{"The group takes namespaces again. The moves that are queued go on."},
 	}
 	f.submit = func() error {
@@ -74,7 +74,7 @@ func (f *form) copyRate() (bytesPerSecond uint64, err error) {
 	return uint64(rate), nil
 }
 
-// planMoves completes the form of a drain or a balance.
+// planMoves completes the form of an evacuation or a balance.
 func (f *form) planMoves(r *request, selectorLabel string, send func(context.Context, adminapi.PlanMoves, ...adminapi.Option) (adminapi.MovePlan, error)) {
 	f.Cancel = r.console.url()
 	f.Effects = append(f.Effects, "The data is copied while clients keep working. The plan is made again when you submit the form, so it may differ from the dry run.")
@@ -101,7 +101,7 @@ func (f *form) planMoves(r *request, selectorLabel string, send func(context.Con
 		}
 		result := notice{Text: "Queued " + plural(uint64(len(plan.Moves)), "move") + "."}
 		if left := len(plan.Skipped) + len(plan.Deleted); left > 0 {
-			result.Text += fmt.Sprintf(" Namespaces or shards that stay in the group: %d. A dry run of the drain lists them.", left)
+			result.Text += fmt.Sprintf(" Namespaces or shards that stay in the group: %d. A dry run of the evacuation lists them.", left)
 			result.Warning = true
 		}
 		return r.redirectWith(f.Cancel, plan.Change, result)
@@ -126,7 +126,11 @@ func describeMovePlan(plan adminapi.MovePlan) dryRunResult {
 	var bytes uint64
 	for _, m := range plan.Moves {
 		bytes += m.Bytes
-		cells := []string{fmt.Sprintf("%d → %d", m.From, m.To), size(m.Bytes), count(m.CommandsPerSecond)}
+		load := count(m.CommandsPerSecond)
+		if m.LoadUnknown {
+			load = "unknown"
+		}
+		cells := []string{fmt.Sprintf("%d → %d", m.From, m.To), size(m.Bytes), load}
 		result.Rows = append(result.Rows, dryRunRow{Name: shardName(m.Namespace, m.Shard), Detail: m.Reason, Cells: cells})
 	}
 	if len(plan.Moves) > 0 {

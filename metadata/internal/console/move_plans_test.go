@@ -4,9 +4,27 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-func TestDrainFormSaysWhatStays(t *testing.T) {
+func TestPlanShowsUnknownLoad(t *testing.T) {
+	plan := adminapi.MovePlan{Moves: []adminapi.PlannedMove{{LoadUnknown: true}, {}}}
+	rows := describeMovePlan(plan).Rows
+	if unknown, idle := rows[0].Cells[2], rows[1].Cells[2]; unknown != "unknown" || idle != "0" {
+		t.Errorf("an unknown load shows as %q, and no load as %q", unknown, idle)
+	}
+}
+
+func TestLossWarning(t *testing.T) {
+	for entries, want := range map[uint64]string{0: "has every log entry", 7: "lacks at least 7 of the log entries"} {
+		if got := lossWarning(adminapi.PromoteReply{LostEntries: entries}); !strings.Contains(got, want) {
+			t.Errorf("%d entries: got %q, want %q", entries, got, want)
+		}
+	}
+}
+
+func TestEvacuationFormSaysWhatStays(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		n := newNode(t)
 		n.addTwoGroups()

@@ -19,10 +19,10 @@ func splitNamespace(r *request) *form {
 		present = max(len(r.Namespace.Shards), 1)
 	}
 	f := &form{
-		Title: "Split into shards", Button: "Split", Confirm: r.Name, Cancel: r.namespaceURL("settings"),
-		Effects: []string{"The data is copied while clients keep working. This can't be undone."},
+		Title: "Reshard the namespace", Button: "Reshard", Confirm: r.Name, Cancel: r.namespaceURL("settings"),
+		Effects: []string{"The namespace is split into more shards. The data is copied while clients keep working. This can't be undone."},
 		Fields: []*field{
-			{Name: "shards", Label: "Number of shards", Value: strconv.Itoa(min(2*present, shardsMax)), Help: "In all, after the split."},
+			{Name: "shards", Label: "Number of shards", Value: strconv.Itoa(min(2*present, shardsMax)), Help: "In all, after the reshard."},
 			copyRateField(),
 			{Name: "groups", Label: "Groups for the new shards", Example: "all that can take them", Help: "Such as 2, 3."},
 		},
@@ -43,7 +43,7 @@ func splitNamespace(r *request) *form {
 		if err != nil {
 			return err
 		}
-		return r.redirectWithNotice(f.Cancel, begun.Change, "The split into %d shards is requested.", begun.Reshard.To)
+		return r.redirectWithNotice(f.Cancel, begun.Change, "The reshard into %d shards is requested.", begun.Reshard.To)
 	}
 	return f
 }

@@ -79,8 +79,8 @@ func Routes() []Route {
 		change(one+"/delete", "delete-namespace", "settings", deleteNamespace),
 
 		change("/balance", "balance-cluster", "overview", balanceCluster),
-		change("/groups/{id}/drain", "drain-group", "overview", drainGroup),
-		change("/groups/{id}/drain/undo", "update-group", "overview", undoDrain),
+		change("/groups/{id}/drain", "drain-group", "overview", evacuateGroup),
+		change("/groups/{id}/drain/undo", "update-group", "overview", undoEvacuation),
 		change("/groups/{id}/promote", "promote", "overview", changePrimary),
 		change("/data-nodes/{id}/drain", "update-node", "overview", drainNode),
 		change("/data-nodes/{id}/drain/undo", "update-node", "overview", undoNodeDrain),

@@ -186,13 +186,13 @@ func Drain(source uint32, targets []Group, shards []Shard, movesMax int) []Move 
 		}
 		switch {
 		case len(all) == 0:
-			plan = append(plan, Move{n, 0, "no other group can take it: each is draining, not serving, lacks the selector's labels, or has too few in-sync members"})
+			plan = append(plan, Move{n, 0, "no other group can take it: each is being evacuated, not serving, lacks the selector's labels, or has too few in-sync members"})
 		case !slices.ContainsFunc(all, n.allows):
 			plan = append(plan, Move{n, 0, "no group that can take it has the labels of its group selector (see atoll ns update --group-selector)"})
 		case best == nil:
 			plan = append(plan, Move{n, 0, fmt.Sprintf("no group has the %d bytes free that it needs, which is twice its size", roomFactor*n.Bytes)})
 		case movesMax == 0:
-			plan = append(plan, Move{n, 0, "the plan has reached its maximum number of moves (--moves-max): drain the group again to move the remaining namespaces"})
+			plan = append(plan, Move{n, 0, "the plan has reached its maximum number of moves (--moves-max): evacuate the group again to move the remaining namespaces"})
 		default:
 			best.receive(n)
 			received[best.ID]++

@@ -105,7 +105,7 @@ func Verify(dir string, report func(name string, err error)) {
 	files := Files{dir: dir}
 	files.readAll(func(name string, _ *atollpb.UsageBatch, err error) {
 		if err != nil {
-			report(name, fmt.Errorf("%w; it holds only usage history, and can be deleted", err))
+			report(name, fmt.Errorf("%w; it holds only past usage, and can be deleted", err))
 		}
 	})
 }
@@ -128,11 +128,11 @@ func (f *Files) Load(now time.Time, a *Archive) {
 	if len(failures) == 0 {
 		return
 	}
-	f.log.Warn("skipped files of the usage history: the charts have gaps, unless another metadata node has a copy", "files", len(failures), "err", failures[0])
+	f.log.Warn("skipped files of the past usage: the charts have gaps, unless another metadata node has a copy", "files", len(failures), "err", failures[0])
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.loadedAt = now
-	f.loadErr = fmt.Errorf("skipped %d of its history files, which leaves gaps unless another metadata node has a copy: %w", len(failures), failures[0])
+	f.loadErr = fmt.Errorf("skipped %d of its files of past usage, which leaves gaps unless another metadata node has a copy: %w", len(failures), failures[0])
 }
 
 func versionOf(file *atollpb.UsageBatch) uint64 {
@@ -150,9 +150,9 @@ func (f *Files) Save(a *Archive) {
 	f.saveErr = err
 	f.mu.Unlock()
 	if err != nil && previous == nil {
-		f.log.Warn("the usage history can't be stored, and is kept in memory meanwhile", "err", err)
+		f.log.Warn("the past usage can't be stored, and is kept in memory meanwhile", "err", err)
 	} else if err == nil && previous != nil {
-		f.log.Info("the usage history is stored again")
+		f.log.Info("the past usage is stored again")
 	}
 }
 
@@ -216,7 +216,7 @@ func (f *Files) Warnings(now time.Time, node string) (warnings []string) {
 		warnings = append(warnings, strings.ToValidUTF8(fmt.Sprintf("metadata node %s %v", node, f.loadErr), "?"))
 	}
 	if f.saveErr != nil {
-		warnings = append(warnings, strings.ToValidUTF8(fmt.Sprintf("metadata node %s can't store the history, and keeps it in memory: %v", node, f.saveErr), "?"))
+		warnings = append(warnings, strings.ToValidUTF8(fmt.Sprintf("metadata node %s can't store the past usage, and keeps it in memory: %v", node, f.saveErr), "?"))
 	}
 	return warnings
 }
