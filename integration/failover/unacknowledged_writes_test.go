@@ -76,7 +76,7 @@ func TestUnacknowledgedWrites(t *testing.T) {
 				g.Meta.AwaitProblems(`^$`)
 				g.Meta.AwaitOutput("never acknowledged", "status")
 				replica.AwaitReply(orders, "SET k later", "OK")
-				g.Meta.RequireExit("lost restore "+g.IDs[0], 0, "0 keys were restored, and 1 were left")
+				g.Meta.RequireExit("lost restore "+g.IDs[0], 0, "0 keys were restored, and 1 were skipped")
 			})
 		})
 	}

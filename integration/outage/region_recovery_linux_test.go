@@ -49,7 +49,7 @@ func TestLostRestoreAfterSwitchingBack(t *testing.T) {
 	p.east.Start()
 	retryCommand(p.west, "region switch east")
 	p.west.Kill()
-	p.east.RequireExit("lost restore "+cluster.FlagValue(p.east.Args, "--node-id"), 0, "1 keys were restored, and 1 were left")
+	p.east.RequireExit("lost restore "+cluster.FlagValue(p.east.Args, "--node-id"), 0, "1 keys were restored, and 1 were skipped")
 	p.east.RequireReplies(p.token, "MGET key contested", "[lost newer]")
 }
 

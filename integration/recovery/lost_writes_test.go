@@ -112,7 +112,7 @@ func TestLostWrites(t *testing.T) {
 		if got := lostShown(meta, "data-1"); !slices.Equal(got, want) {
 			t.Errorf("after a copy the list is\n%s", strings.Join(got, "\n"))
 		}
-		if out := meta.RequireExit("lost restore data-1", 0, "8 keys were restored, and 2 were left"); !strings.Contains(out, "taken") {
+		if out := meta.RequireExit("lost restore data-1", 0, "8 keys were restored, and 2 were skipped"); !strings.Contains(out, "taken") {
 			t.Errorf("lost restore doesn't list a key that it has left: %s", out)
 		}
 		if out := meta.MustCLI("audit", "list", "--namespace", "shop", "--last", "1"); !strings.Contains(out, "1 x lost write back in namespace ") || !strings.Contains(out, "from data-1") {
@@ -124,8 +124,8 @@ func TestLostWrites(t *testing.T) {
 		if ttl, err := b.Do(t.Context(), acme, "TTL", "timed"); err != nil || ttl.(int64) < 9000 {
 			t.Errorf("a key expires in %v s, %v", ttl, err)
 		}
-		meta.RequireExit("lost restore data-1", 0, ": 0 keys were restored, and 2 were left")
-		meta.RequireExit("lost restore data-1 --namespace shop --overwrite", 0, ": 1 keys were restored, and 0 were left")
+		meta.RequireExit("lost restore data-1", 0, ": 0 keys were restored, and 2 were skipped")
+		meta.RequireExit("lost restore data-1 --namespace shop --overwrite", 0, ": 1 keys were restored, and none was skipped")
 		meta.MustCLI("lost", "remove", "data-1")
 		if out := meta.MustCLI("lost", "list"); strings.Contains(out, "data-1") {
 			t.Errorf("removed, and still there: %s", out)

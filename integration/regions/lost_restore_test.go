@@ -55,7 +55,7 @@ func (b *failbackBed) restoreLost(meta, holder *cluster.Process, wantCode int) (
 
 func (b *failbackBed) requireRestored(meta, holder *cluster.Process) {
 	b.T.Helper()
-	if output := b.restoreLost(meta, holder, 0); !strings.Contains(output, "keys were restored, and 1 were left") {
+	if output := b.restoreLost(meta, holder, 0); !strings.Contains(output, "keys were restored, and 1 were skipped") {
 		b.T.Fatalf("lost restore says:\n%s", output)
 	}
 	holder.AwaitReply(b.shop, "GET eastern", "eastern")

@@ -21,6 +21,8 @@ type Table struct {
 	// TerminalColumns is the number of columns, at the end, that only a terminal shows. Scripts parse the piped table,
 	// so a released table gains no columns there.
 	TerminalColumns int
+	// TerminalHeaders maps a released header, which a pipe keeps, to the clearer one that a terminal shows.
+	TerminalHeaders map[string]string
 }
 
 // Cell is a table cell, with one text for a pipe and one for a terminal. Scripts parse the piped text, so it must stay
@@ -95,7 +97,13 @@ func (t *Table) write(to io.Writer, terminal bool) error {
 		hidden = 0
 	}
 	line := func(cells []string) { fmt.Fprintln(w, strings.Join(cells[:len(cells)-hidden], "\t")) }
-	line(t.Header)
+	header := slices.Clone(t.Header)
+	for i, name := range header {
+		if clearer, ok := t.TerminalHeaders[name]; ok && terminal {
+			header[i] = clearer
+		}
+	}
+	line(header)
 	for r, row := range t.Rows {
 		row = slices.Clone(row)
 		for i := range row {

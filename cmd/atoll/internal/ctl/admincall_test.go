@@ -129,7 +129,7 @@ func TestSwitchoverIsFollowed(t *testing.T) {
 		t.Errorf("exit code %d, stderr %q", code, stderr)
 	}
 	if _, stderr, code := a.cli("", "group", "set-primary", "1", "n2", "--wait=1s"); code != 1 || !strings.Contains(stderr, "--wait") {
-		t.Errorf("promote --wait: exit code %d, stderr %q", code, stderr)
+		t.Errorf("set-primary --wait: exit code %d, stderr %q", code, stderr)
 	}
 }
 

@@ -27,7 +27,7 @@ func (a *adminCall) groupsForBackupCommand(ctx context.Context, only uint32, nam
 	all, err := callWithTimeout(ctx, a, a.client.Groups)
 	var ids []uint32
 	for _, g := range all.Groups {
-		if g.HistoryID != "" && !a.noteIfDrainedAndStopped(ctx, g) { // Without a history, no node has joined the group yet.
+		if g.HistoryID != "" && !a.noteIfEvacuatedAndStopped(ctx, g) { // Without a history, no node has joined the group yet.
 			ids = append(ids, g.ID)
 		}
 	}
@@ -37,15 +37,15 @@ func (a *adminCall) groupsForBackupCommand(ctx context.Context, only uint32, nam
 	return ids, err
 }
 
-// noteIfDrainedAndStopped reports whether a group is drained and stopped, and tells the operator if it is.
-func (a *adminCall) noteIfDrainedAndStopped(ctx context.Context, g adminapi.Group) bool {
+// noteIfEvacuatedAndStopped reports whether a group is evacuated and stopped, and tells the operator if it is.
+func (a *adminCall) noteIfEvacuatedAndStopped(ctx context.Context, g adminapi.Group) bool {
 	if !g.Draining {
 		return false
 	}
 	if _, err := callWithTimeout(ctx, a, a.client.GroupBackups(g.ID).List); !cli.HasCode(err, adminapi.CodeNotFound) {
 		return false
 	}
-	fmt.Fprintf(a.Stderr, "atoll: group %d is left out: it is drained, and its nodes are stopped\n", g.ID)
+	fmt.Fprintf(a.Stderr, "atoll: group %d is left out: it is evacuated, and its nodes are stopped\n", g.ID)
 	return true
 }
 

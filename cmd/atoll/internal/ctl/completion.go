@@ -30,7 +30,7 @@ func argumentNames() map[string][]lister {
 		"token create": {namespaceNames}, "token list": {namespaceNames},
 		"token update": {namespaceNames, tokenIDs}, "token rotate": {namespaceNames, tokenIDs}, "token revoke": {namespaceNames, tokenIDs},
 		"node show": {nodeIDs}, "node update": {nodeIDs}, "node drain": {nodeIDs}, "node remove": {nodeIDs},
-		"group set-primary": {groupsOrReplicas, replicasOf}, "group status": {groupIDs}, "group update": {groupIDs},
+		"group set-primary": {groupsOrReplicas, replicasOf}, "group status": {groupIDs}, "group update": {groupIDs}, "group evacuate": {groupIDs},
 		"meta remove": {metadataNodeIDs}, "meta transfer": {metadataNodeIDs},
 	}
 }

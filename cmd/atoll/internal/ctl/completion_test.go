@@ -28,6 +28,10 @@ func TestCompletions(t *testing.T) {
 		"group set-primary ?":   "n1\n1\tprimary n1\n",
 		"group set-primary 1 ?": "n1\t\n",
 		"group set-primary 2 ?": "",
+		"group promote ?":       "n1\n1\tprimary n1\n",
+		"group promote 1 ?":     "n1\t\n",
+		"group evacuate ?":      "1\tprimary n1\n",
+		"group drain ?":         "1\tprimary n1\n",
 		"meta transfer ?":       "m1\t\n",
 		"ns create --role ?":    "read-only\nread-write\nowner\n",
 	} {

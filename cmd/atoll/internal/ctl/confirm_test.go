@@ -63,7 +63,8 @@ func TestChoiceOfNewPrimary(t *testing.T) {
 		{"group set-primary", "{}", ""},
 		{"group set-primary 1", "{}", ""},
 		{"group set-primary b", `{"target":"b"}`, ""},
-		{"group set-primary 1 b --accept-loss --insist", `{"target":"b","accept_loss":true,"insist":true}`, "the number of lost writes is unknown: x lacks 7 entries that other nodes have reported"},
+		{"group set-primary 1 b --accept-loss --insist", `{"target":"b","accept_loss":true,"insist":true}`, "the number of lost writes is unknown: x lacks at least 7 log entries that other nodes have written"},
+		{"group set-primary b --accept-loss", `{"target":"b","accept_loss":true}`, "x has every log entry that other nodes have reported, but they may have written more"},
 		{"group set-primary c", "", `node "c" was not found`},
 		{"group set-primary 1 b c", "", "usage: atoll group set-primary [[GROUP] NODE]"},
 	} {
@@ -73,7 +74,7 @@ func TestChoiceOfNewPrimary(t *testing.T) {
 				return
 			}
 			lost := 0
-			if strings.Contains(tt.line, "--accept-loss") {
+			if strings.Contains(tt.line, "--insist") {
 				lost = 7
 			}
 			answer(200, fmt.Sprintf(`{"group":{"id":1,"primary":"x"},"lost_entries":%d}`, lost))(w, r)
@@ -114,7 +115,7 @@ func TestReplacingAPrimaryIsAsked(t *testing.T) {
 		}
 		_, left := os.Stat(filepath.Join(dir, "data"))
 		if (code == 0) != tt.done || (len(kept) == 1) != tt.done || (left != nil) != tt.done || (len(a.bodies) == 2) != tt.done ||
-			!strings.Contains(errs.String(), "Promote b, whose log ends at entry 7, and lose all later writes?") {
+			!strings.Contains(errs.String(), "Force a failover to b, whose log ends at entry 7, and lose all later writes?") {
 			t.Errorf("answered %q: exit code %d, kept %q, left %v, sent %q, stderr %q", tt.answer, code, kept, left, a.bodies, &errs)
 		}
 	}

@@ -29,11 +29,16 @@ func GroupCommand(p *cli.Program) *cobra.Command {
 		list, groupStatus(p), groupSetPrimary(p), groupUpdate(p), groupCreate(p), groupEvacuate(p), groupRemove(p))
 }
 
+// newGroupTable returns an empty table whose released headers are replaced on a terminal by the manual's terms.
+func newGroupTable(header ...string) *cli.Table {
+	return &cli.Table{Header: header, TerminalHeaders: map[string]string{"PROMOTING": "SWITCHING TO", "LAST FAILOVER": "LAST CHANGE"}}
+}
+
 func groupTable(list ...adminapi.Group) *cli.Table {
-	t := &cli.Table{Header: []string{"GROUP", "PRIMARY", "REPLICAS", "EPOCH", "PROMOTING"}}
+	t := newGroupTable("GROUP", "PRIMARY", "REPLICAS", "EPOCH", "PROMOTING")
 	placed := slices.ContainsFunc(list, func(g adminapi.Group) bool { return g.ID > 1 || g.Draining || len(g.Labels) > 0 })
 	if placed {
-		t.Header, t.TerminalColumns = append(t.Header, "DRAINING", "LABELS"), 2
+		t.Header, t.TerminalColumns = append(t.Header, "EVACUATING", "LABELS"), 2
 	}
 	for _, g := range list {
 		row := []any{g.ID, g.Primary, replicasCell(g), g.Epoch, switchoverTarget(g)}
@@ -79,7 +84,7 @@ func failoverTable(list []adminapi.Group, nodes []adminapi.Node) *cli.Table {
 }
 
 func groupStatus(p *cli.Program) *cobra.Command {
-	c := adminCommand(p, "status [ID]", "Show each group's primary, in-sync members and last failover", cobra.MaximumNArgs(1), nil,
+	c := adminCommand(p, "status [ID]", "Show each group's primary, in-sync members and last change of primary", cobra.MaximumNArgs(1), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
 			only, err := groupID(args)
 			if err != nil {
@@ -154,7 +159,7 @@ func (a *adminCall) printGroups(all []adminapi.GroupStatus) error {
 }
 
 func leaderTable(g adminapi.GroupStatus) *cli.Table {
-	t := &cli.Table{Header: []string{"GROUP", "PRIMARY", "SINCE", "EPOCH", "MIN IN SYNC", "FAILOVER", "PROMOTING"}}
+	t := newGroupTable("GROUP", "PRIMARY", "SINCE", "EPOCH", "MIN IN SYNC", "FAILOVER", "PROMOTING")
 	failover := g.Failover
 	if g.Failover == adminapi.FailoverOn {
 		failover += " after " + (time.Duration(g.FailoverAfterMs) * time.Millisecond).String()
@@ -210,7 +215,7 @@ func noteText(m adminapi.GroupMember) string {
 		is   bool
 		text string
 	}{
-		{m.InSync && m.State == "silent", "silent, but still in the in-sync set"},
+		{m.InSync && m.State == "silent", "silent, but replicated and durable writes still need it"},
 		{m.Standby, "standby in region " + regionText(m.Region, false)},
 		{m.Draining, "draining"}, {m.NeverLeads, "never leads"}, {m.Restarted, "its machine was restarted: it may lack writes until it has caught up"}, {m.Note != "", m.Note},
 	} {
@@ -222,7 +227,7 @@ func noteText(m adminapi.GroupMember) string {
 }
 
 func lastFailoverTable(f adminapi.GroupFailover) *cli.Table {
-	t := &cli.Table{Header: []string{"LAST FAILOVER", "FROM", "TO", "PROMISED", "CHOSEN", "DECIDED", "LOST ENTRIES", "CAUSE"}}
+	t := newGroupTable("LAST FAILOVER", "FROM", "TO", "PROMISED", "CHOSEN", "DECIDED", "LOST ENTRIES", "CAUSE")
 	after := func(ms float64) string {
 		if ms == 0 {
 			return ""
@@ -242,6 +247,19 @@ func lastFailoverTable(f adminapi.GroupFailover) *cli.Table {
 	}
 	t.Add(f.NoticedAt, f.From, f.To, after(f.PromisedMs), after(f.ChosenMs), after(f.DecidedMs), lost, cause)
 	return t
+}
+
+// primarySince returns when a group's epoch began, or nil if that is unknown. It also returns nil unless a terminal shows
+// the table: a time has a space, which would shift the columns that scripts read from "atoll group update".
+func (a *adminCall) primarySince(ctx context.Context, g adminapi.Group) *time.Time {
+	if a.StructuredOutput() || !cli.IsTerminal(a.Stdout) {
+		return nil
+	}
+	status, err := a.client.Group(ctx, g.ID)
+	if err != nil || status.Epoch != g.Epoch {
+		return nil
+	}
+	return status.PrimarySince
 }
 
 func groupUpdate(p *cli.Program) *cobra.Command {
@@ -280,10 +298,10 @@ func groupUpdate(p *cli.Program) *cobra.Command {
 		if in == (adminapi.UpdateGroup{Labels: in.Labels}) {
 			return a.print(out, groupTable(out.Group))
 		}
-		return a.print(out, leaderTable(adminapi.GroupStatus{Group: out.Group}))
+		return a.print(out, leaderTable(adminapi.GroupStatus{Group: out.Group, PrimarySince: a.primarySince(ctx, out.Group)}))
 	})
 	c.Flags().Uint32Var(&members, "min-insync", 0, "minimum number of in-sync members; with fewer, replicated and durable writes are rejected")
-	c.Flags().StringVar(&failover, "failover", "", "on (a replica is promoted when the primary fails) or off (only group set-primary changes the primary, which then needs no lease to answer)")
+	c.Flags().StringVar(&failover, "failover", "", "on (a replica takes over when the primary fails) or off (only group set-primary changes the primary, which then needs no lease to answer)")
 	config.AddDuration(c.Flags(), &after, "failover-after", 0, "how long a primary may be unreachable before a failover, 1s to 1h; a lower value takes effect once the old one has passed")
 	c.Flags().StringArrayVar(&labels, "label", nil, "set a label, KEY=VALUE, or remove it, KEY-; may be repeated")
 	config.SetBounds(c.Flags(), "min-insync", "1", "9")

@@ -37,8 +37,8 @@ func groupSetPrimary(p *cli.Program) *cobra.Command {
 				return err
 			}
 			if in.AcceptLoss {
-				fmt.Fprintf(a.Stderr, "atoll: the number of lost writes is unknown: %s lacks %d entries that other nodes have reported, and they may have written more. "+
-					"atoll lost list shows the lost writes once those nodes have rejoined\n", begun.Group.Primary, begun.LostEntries)
+				fmt.Fprintf(a.Stderr, "atoll: the number of lost writes is unknown: %s. atoll lost list shows the lost writes once those nodes have rejoined\n",
+					missingEntriesText(begun.Group.Primary, begun.LostEntries))
 			}
 			g, err := a.awaitSwitchover(ctx, begun)
 			if err != nil {
@@ -51,14 +51,14 @@ func groupSetPrimary(p *cli.Program) *cobra.Command {
 	c.Long = c.Short + `.
 
 Without NODE, the best replica is chosen: a live one that has every write whose durability was guaranteed. This also
-works if the primary's process is gone. If no in-sync replica can be promoted, or the primary is unreachable and may
-still serve clients, --accept-loss promotes the most up-to-date live replica.
+works if the primary's process is gone. If no in-sync replica can take over, or the primary is unreachable and may
+still serve clients, --accept-loss forces a failover to the most up-to-date live replica.
 
 A node is rejected if a live node is further ahead, or if an unreachable replica may be. The error names that node and
-the writes at risk. --insist promotes the node anyway.`
+the writes at risk. --insist makes the node the primary anyway.`
 	c.Flags().BoolVar(&in.AcceptLoss, "accept-loss", false, "don't wait for the primary, which may be down; writes that the node has not received are lost")
-	c.Flags().BoolVar(&in.Insist, "insist", false, "with --accept-loss: promote even if a live node or an unreachable replica may be further ahead, and lose those writes")
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "check the promotion, print the node that would become the primary, and change nothing")
+	c.Flags().BoolVar(&in.Insist, "insist", false, "with --accept-loss: go ahead even if a live node or an unreachable replica may be further ahead, and lose those writes")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "check the request, print the node that would become the primary, and change nothing")
 	return c
 }
 
@@ -68,9 +68,18 @@ func (a *adminCall) printPrimaryChangePlan(ctx context.Context, group uint32, in
 		return err
 	}
 	if plan.LostUnknown {
-		fmt.Fprintf(a.Stderr, "atoll: writes may be lost: %s lacks %d entries that other nodes have reported, and they may have written more\n", plan.Target, plan.LostEntries)
+		fmt.Fprintf(a.Stderr, "atoll: writes may be lost: %s\n", missingEntriesText(plan.Target, plan.LostEntries))
 	}
 	return a.print(plan, cli.Row([]string{"GROUP", "FROM", "TO"}, group, plan.Group.Primary, plan.Target))
+}
+
+// missingEntriesText says what the target of a forced failover lacks. The count comes from the other nodes' last reports,
+// so it is a lower bound.
+func missingEntriesText(target string, entries uint64) string {
+	if entries == 0 {
+		return target + " has every log entry that other nodes have reported, but they may have written more since their last reports"
+	}
+	return fmt.Sprintf("%s lacks at least %d log entries that other nodes have written", target, entries)
 }
 
 // warnLostEntries warns if the former primary has log entries that the new primary lacks. It ignores errors,
@@ -140,14 +149,14 @@ func (a *adminCall) awaitSwitchover(ctx context.Context, begun adminapi.PromoteR
 		target = g.Promotion.Target
 		if !retry.Sleep(ctx, switchoverPoll) {
 			if err != nil && !errors.Is(err, context.DeadlineExceeded) {
-				return g, fmt.Errorf("the promotion of %s may still be in progress: see atoll group status; last error: %w", target, err)
+				return g, fmt.Errorf("the switchover to %s may still be in progress: see atoll group status; last error: %w", target, err)
 			}
-			return g, fmt.Errorf("the promotion of %s is still in progress: see atoll group status", target)
+			return g, fmt.Errorf("the switchover to %s is still in progress: see atoll group status", target)
 		}
 		var list adminapi.GroupList
 		list, err = a.client.Groups(ctx)
 		if p, ok := errors.AsType[*adminapi.Problem](err); ok && !isTransient(p) {
-			return g, fmt.Errorf("the status of the promotion of %s can't be read: %w", target, err)
+			return g, fmt.Errorf("the status of the switchover to %s can't be read: %w", target, err)
 		}
 		for _, found := range list.Groups {
 			if found.ID == begun.Group.ID {
@@ -165,16 +174,16 @@ func (a *adminCall) awaitSwitchover(ctx context.Context, begun adminapi.PromoteR
 func (a *adminCall) givenUpError(ctx context.Context, g adminapi.Group, target string) error {
 	status, err := a.client.Group(ctx, g.ID)
 	if err != nil {
-		return fmt.Errorf("the promotion of %s was given up: see atoll group status", target)
+		return fmt.Errorf("the switchover to %s was given up: see atoll group status", target)
 	}
 	why := ""
 	if status.LastFailover != nil && status.LastFailover.Failed != "" {
 		why = ", since " + status.LastFailover.Failed
 	}
 	if status.Stuck != "" {
-		return fmt.Errorf("the promotion of %s was given up%s\nthe group still waits for a primary: %s", target, why, status.Stuck)
+		return fmt.Errorf("the switchover to %s was given up%s\nthe group still waits for a primary: %s", target, why, status.Stuck)
 	}
-	return fmt.Errorf("the promotion of %s was given up%s: %s is still the primary, and nothing is lost", target, why, g.Primary)
+	return fmt.Errorf("the switchover to %s was given up%s: %s is still the primary, and nothing is lost", target, why, g.Primary)
 }
 
 // isTransient reports whether an error means only that the metadata service is unavailable or busy.

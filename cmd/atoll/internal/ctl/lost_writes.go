@@ -218,9 +218,12 @@ changed while one of the group's other nodes in the same region doesn't answer.`
 // printRestoredLostWrites reports the outcome of "atoll lost restore". Keys that clients have changed since the failover are
 // skipped on purpose. Only rejected keys make the result incomplete.
 func (a *adminCall) printRestoredLostWrites(into string, restored uint64, left []adminapi.LostKey) error {
-	if into == "" {
-		fmt.Fprintf(a.Stderr, "atoll: %d keys were restored, and %d were left unchanged\n", restored, len(left))
-	} else {
+	switch {
+	case into == "" && len(left) == 0:
+		fmt.Fprintf(a.Stderr, "atoll: %d keys were restored, and none was skipped\n", restored)
+	case into == "":
+		fmt.Fprintf(a.Stderr, "atoll: %d keys were restored, and %d were skipped and keep their current values\n", restored, len(left))
+	default:
 		fmt.Fprintf(a.Stderr, "atoll: %d lost writes were copied into %s, and %d were not\n", restored, into, len(left))
 	}
 	err := a.print(struct {

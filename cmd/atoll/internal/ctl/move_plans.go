@@ -86,8 +86,8 @@ func clusterBalance(p *cli.Program) *cobra.Command {
 	c.Long = c.Short + `.
 
 A group's share of the bytes follows the size of its disks, and all groups have the same share of the last hour's
-commands and execution time. Namespaces leave the groups that are more than 10% above a share. Draining groups take no
-part.
+commands and execution time. Namespaces leave the groups that are more than 10% above a share. Groups that are being
+evacuated take no part.
 
 It is safe to run from a timer. It refuses to plan while sizes are unknown, keeps a namespace's shards apart, and leaves
 a shard alone for a day after its move has ended, even in failure. Moves that are under way count towards --moves-max.
@@ -147,10 +147,10 @@ func (a *adminCall) runMovePlan(ctx context.Context, f planFlags, send func(cont
 // namedMax is the most namespaces or groups that one kind of message about a plan names.
 const namedMax = 10
 
-// warnGroupRemovalBlocked names the deleted namespaces that block the removal of a drained group.
+// warnGroupRemovalBlocked names the deleted namespaces that block the removal of an evacuated group.
 func (a *adminCall) warnGroupRemovalBlocked(deleted []adminapi.DeletedNamespace) {
 	for _, d := range deleted[:min(len(deleted), namedMax)] {
-		fmt.Fprintf(a.Stderr, "atoll: the deleted namespace %q blocks the removal of the group until %s: purge it (atoll ns purge %d), or undelete it and drain again\n",
+		fmt.Fprintf(a.Stderr, "atoll: the deleted namespace %q blocks the removal of the group until %s: purge it (atoll ns purge %d), or undelete it and evacuate the group again\n",
 			d.Name, units.FormatTime(*d.PurgeAt), d.ID)
 	}
 	if len(deleted) > namedMax {
@@ -165,7 +165,11 @@ func (a *adminCall) printMovePlan(plan adminapi.MovePlan) error {
 	}
 	t := &cli.Table{Header: []string{"NAMESPACE", "FROM", "TO", "BYTES", "COMMANDS/S", "REASON"}}
 	for _, m := range plan.Moves {
-		t.Add(shardName(m.Namespace, m.Shard), m.From, m.To, cli.ByteSize(m.Bytes), m.CommandsPerSecond, m.Reason)
+		load := cli.CellOf(m.CommandsPerSecond)
+		if m.LoadUnknown {
+			load = cli.Cell{Terminal: "unknown"}
+		}
+		t.Add(shardName(m.Namespace, m.Shard), m.From, m.To, cli.ByteSize(m.Bytes), load, m.Reason)
 	}
 	return a.print(nil, t)
 }

@@ -147,7 +147,7 @@ func nodeUpdate(p *cli.Program) *cobra.Command {
 		}
 		return a.updateNode(ctx, args[0], adminapi.UpdateNode{NeverLeads: new(!on)})
 	})
-	c.Flags().StringVar(&leads, "leads", "", "on, or off (the node becomes the primary only if an operator promotes it by name)")
+	c.Flags().StringVar(&leads, "leads", "", "on, or off (the node becomes the primary only if group set-primary names it)")
 	return c
 }
 

@@ -49,7 +49,7 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 			next := "start the node, which then gets a full sync from " + primary
 			if primary == "" {
 				next = "the query to the metadata service failed, so it is unknown which node has a copy: start the node, and if atoll status shows it as the primary, " +
-					"promote another (atoll group set-primary --accept-loss). " +
+					"make another node the primary (atoll group set-primary --accept-loss). " +
 					"If there is no other node, stop this one and move its data back"
 			}
 			return a.printReplacedData(replaceResult{d.NodeID, primary, oldData}, next)
@@ -60,10 +60,10 @@ Run the command on the node's machine, as the owner of its --data-dir. It asks t
 has a copy. The store, log and saves are moved to DATA-DIR/replaced-TIME, and stay there until you delete them. The
 certificate and the metadata are not moved.
 
-If the node is the primary, the most up-to-date live replica is promoted. Writes that this replica lacks then exist only
+If the node is the primary, the most up-to-date live replica takes over. Writes that this replica lacks then exist only
 in the moved directory, so the command asks for confirmation on a terminal, and otherwise needs --accept-loss. It
 refuses to run if the group has no other copy.`
-	c.Flags().BoolVar(&acceptLoss, "accept-loss", false, "skip the confirmation: if the node is the primary, promote a replica and lose the writes that it lacks")
+	c.Flags().BoolVar(&acceptLoss, "accept-loss", false, "skip the confirmation: if the node is the primary, force a failover to a replica and lose the writes that it lacks")
 	return c
 }
 
@@ -121,7 +121,7 @@ func (a *adminCall) ensureOtherPrimary(ctx context.Context, d *datadir.Dir, acce
 			"run atoll group set-primary %s --accept-loss, and then this command again", node.ID, next.ID)
 	}
 	if in := a.Terminal(); !acceptLoss && in != nil {
-		err = a.Confirm(in, fmt.Sprintf("Node %s is the primary. Promote %s, whose log ends at entry %d, and lose all later writes?", node.ID, next.ID, next.Report.Written.Index))
+		err = a.Confirm(in, fmt.Sprintf("Node %s is the primary. Force a failover to %s, whose log ends at entry %d, and lose all later writes?", node.ID, next.ID, next.Report.Written.Index))
 	} else if !acceptLoss {
 		err = fmt.Errorf("nothing was changed: node %q is the primary, and the writes that %s lacks would be lost: pass --accept-loss to proceed", node.ID, next.ID)
 	}

@@ -208,7 +208,7 @@ func TestReplaceDataBesideABetterReplica(t *testing.T) {
 	}
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
-			answer(409, `{"type":"`+adminapi.ProblemPrefix+adminapi.CodePrecondition+`","status":409,"detail":"node \"c\" is not reporting; use --insist to promote node \"b\" anyway"}`)(w, r)
+			answer(409, `{"type":"`+adminapi.ProblemPrefix+adminapi.CodePrecondition+`","status":409,"detail":"node \"c\" is not reporting; use --insist to choose node \"b\" anyway"}`)(w, r)
 			return
 		}
 		answer(200, `{"nodes":[{"id":"a","group":1,"role":"primary"},{"id":"b","group":1,"role":"replica","live":true,"report":{"state":"serving"}}]}`)(w, r)

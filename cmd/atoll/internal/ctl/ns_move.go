@@ -281,7 +281,7 @@ func nsAssign(p *cli.Program) *cobra.Command {
 	c.Long = c.Short + `.
 
 A group refuses a namespace whose data it lacks, which can happen after the metadata was restored from a backup, or
-after a promotion with --accept-loss. atoll status then names the group with the newest complete copy.
+after a forced failover. atoll status then names the group with the newest complete copy.
 
 No data is copied. The other groups' copies are dropped after the delete grace, and at least a day. If the group serves
 the namespace already, that is all that happens.

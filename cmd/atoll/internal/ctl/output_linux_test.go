@@ -30,6 +30,34 @@ func (a *api) onTerminal(args ...string) (screen, stderr string, code int) {
 	return strings.ReplaceAll(out.String(), "\r\n", "\n"), errs.String(), code
 }
 
+// A terminal gets the present terms, and a pipe the released columns.
+func TestGroupTablesOnATerminal(t *testing.T) {
+	const (
+		group  = `"id":2,"primary":"a","epoch":7,"min_insync":1,"failover":"off","draining":true`
+		status = `{` + group + `,"group":{` + group + `},"primary_since":"2026-01-02T03:04:05Z","last_failover":{"cause":"planned"},
+			"members":[{"id":"b","role":"replica","state":"silent","in_sync":true}]}`
+		plan = `{"moves":[{"namespace":"new","from":1,"to":2,"load_unknown":true},{"namespace":"idle","from":1,"to":2}]}`
+	)
+	for _, tt := range []struct{ line, body, terminal, piped string }{
+		{"group list", `{"groups":[{` + group + `}]}`, "EPOCH SWITCHING TO EVACUATING LABELS", "EPOCH PROMOTING 2"},
+		{"group status 2", status, "FAILOVER SWITCHING TO", "FAILOVER PROMOTING"},
+		{"group status 2", status, "LAST CHANGE FROM", "LAST FAILOVER FROM"},
+		{"group status 2", status, "no - silent, but replicated and durable writes still need it", "no - silent, but"},
+		{"group update 2 --failover off", status, "2 a 2026-01-02 03:04:05 UTC 7", "2 a - 7"},
+		{"cluster balance --dry-run", plan, "new 1 2 0B unknown - idle 1 2 0B 0 -", "new 1 2 0 - - idle 1 2 0 0 -"},
+	} {
+		a := newAPI(t, answer(200, tt.body))
+		a.try = answer(200, tt.body)
+		screen, _, _ := a.onTerminal(strings.Fields(tt.line)...)
+		piped, _, _ := a.cli("", strings.Fields(tt.line)...)
+		for _, out := range []struct{ got, want string }{{screen, tt.terminal}, {piped, tt.piped}} {
+			if !strings.Contains(strings.Join(strings.Fields(out.got), " "), out.want) {
+				t.Errorf("%s: %q is missing from\n%s", tt.line, out.want, out.got)
+			}
+		}
+	}
+}
+
 func TestSizesHaveUnitsOnATerminal(t *testing.T) {
 	const namespace = `{"name":"acme","limits":{"bytes":{"hard":10737418240,"soft":8589934592},"keys":{"hard":3145728},"value_bytes":{"hard":1048576}},
 		"usage":{"keys":3145728,"bytes":3145728,"in_bytes_per_second":2048}}`
