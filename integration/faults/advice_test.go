@@ -20,7 +20,7 @@ var conditions = []struct {
 	holds  func(situation) bool
 }{
 	{regexp.MustCompile(`region is (lost|gone)`), func(s situation) bool { return s.regionLost }},
-	{regexp.MustCompile(`without them|disks are lost|or accept fewer|or promote|to reverse it`), func(s situation) bool { return s.givenUp }},
+	{regexp.MustCompile(`without them|disks are lost|or accept fewer|or make a replica the primary|to reverse it`), func(s situation) bool { return s.givenUp }},
 	{regexp.MustCompile(`was a drill`), func(s situation) bool { return s.drilled }},
 	{regexp.MustCompile(`was interrupted`), func(situation) bool { return true }}, // The operator runs one command at a time.
 	{regexp.MustCompile(`(?i)^(only )?if `), func(situation) bool { return false }},

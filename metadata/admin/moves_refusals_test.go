@@ -20,7 +20,7 @@ func TestForcedMoveRefusals(t *testing.T) {
 		}
 		const stays = `namespace "acme" stays in group 1: `
 		w.must(&raftfsm.ConfigureGroup{GroupID: 2, Draining: raftfsm.On})
-		w.refusedWith(stays+"group 2 is draining", move)
+		w.refusedWith(stays+"group 2 is being evacuated", move)
 		w.must(&raftfsm.ConfigureGroup{GroupID: 2, Draining: raftfsm.Off})
 
 		target.Health = &atollpb.DataHealth{DiskFull: true}

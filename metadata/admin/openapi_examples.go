@@ -167,7 +167,7 @@ func examples() map[string]example {
 		"get-group":       {nil, r.status},
 		"create-group":    {adminapi.CreateGroup{ID: 2, Labels: map[string]string{"disk": "nvme"}}, adminapi.UpdatedGroup{Change: change, Group: r.group}},
 		"remove-group":    {nil, change},
-		"drain-group":     {examplePlanRequest(), examplePlan(change, "group 1 is draining, and group 2 is the least used one with room")},
+		"drain-group":     {examplePlanRequest(), examplePlan(change, "group 1 is being evacuated, and group 2 is the least used one with room")},
 		"balance-cluster": {examplePlanRequest(), examplePlan(change, "group 1 has 180% of its share of bytes, and group 2 has 20%")},
 		"update-group": {
 			adminapi.UpdateGroup{MinInSync: 2, Failover: new(true), FailoverAfterMs: 5000, Labels: &map[string]*string{"disk": new("nvme")}, Draining: new(false)},

@@ -55,7 +55,7 @@ func Moving(p *atollpb.Placement) bool {
 // fewer in-sync members than the source's min_insync.
 func CheckGroups(source, target *atollpb.Group, force bool) error {
 	if target.Draining {
-		return fmt.Errorf("group %d is draining", target.Id)
+		return fmt.Errorf("group %d is being evacuated", target.Id)
 	}
 	for _, g := range []*atollpb.Group{source, target} {
 		if g.Record == nil {

@@ -33,7 +33,7 @@ func TestFindMoveDelays(t *testing.T) {
 		},
 		"a draining target": {
 			func(c twoGroups) { c.apply(&raftfsm.ConfigureGroup{GroupID: 2, Draining: raftfsm.On}) },
-			"move_blocked: its move to group 2 can't start, because group 2 is draining; .*",
+			"move_blocked: its move to group 2 can't start, because group 2 is being evacuated; .*",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

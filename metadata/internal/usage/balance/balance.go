@@ -201,7 +201,7 @@ func Drain(source uint32, targets []Group, shards []Shard, movesMax int) []Move 
 			if n.Siblings > 0 {
 				why = "has room, and the fewest of the namespace's shards for its size"
 			}
-			plan = append(plan, Move{n, best.ID, fmt.Sprintf("group %d is draining, and group %d %s", source, best.ID, why)})
+			plan = append(plan, Move{n, best.ID, fmt.Sprintf("group %d is being evacuated, and group %d %s", source, best.ID, why)})
 		}
 	}
 	return plan
