@@ -34,7 +34,7 @@ func TestBrowserFirstVisit(t *testing.T) {
 	}
 
 	b.follow("All namespaces", "New namespace")
-	b.fill("Name", "acme", "Labels", "env=prod", "Size limit", "lots")
+	b.fill("Name", "acme", "Durability", "local", "Size limit", "lots")
 	b.follow("Create namespace")
 	browserWant(b, "the field with the error", browserEval[string](b, `document.querySelector("[aria-invalid]").value`), "lots")
 	b.fill("Size limit", "1MiB") // The other fields must have kept their values.
@@ -47,7 +47,7 @@ func TestBrowserFirstVisit(t *testing.T) {
 	n, err := p.Admin().Namespace(t.Context(), "acme")
 	cluster.Must(t, err)
 	browserWant(b, "size limit", n.Limits["bytes"].Hard, 1<<20)
-	browserWant(b, "label", n.Labels["env"], "prod")
+	browserWant(b, "durability", n.Durability, "local")
 	b.follow("Go to the namespace", "Keys", "greeting")
 	b.see("hello")
 

@@ -30,6 +30,8 @@ type form struct {
 	Danger  bool   // The change is destructive, but too small to need Confirm.
 	Cancel  string // The page to return to without the change.
 
+	FoldTitle string // The summary of the details element that holds the folded fields.
+
 	// load, if not nil, fills in the fields' present values and whatever else needs the API.
 	load func() error
 	// submit makes the change and writes the response, unless it fails.
@@ -55,6 +57,7 @@ type field struct {
 	Kind    string // "lines" or "hidden". The default is one line of text or, with Options, a menu.
 	Options []option
 	Half    bool // The field shares a row with its neighbour.
+	Folded  bool // Few users need the field, so it is in a closed details element below the others.
 	Value   string
 	Err     error
 }
@@ -68,6 +71,21 @@ func (f *form) field(name string) *field {
 		}
 	}
 	panic("console: the form has no field " + name)
+}
+
+// FoldedFields returns the fields that are in the form's details element.
+func (f *form) FoldedFields() (folded []*field) {
+	for _, field := range f.Fields {
+		if field.Folded {
+			folded = append(folded, field)
+		}
+	}
+	return folded
+}
+
+// FoldIsOpen reports whether a folded field has an error or a value, which the user must see before submitting the form again.
+func (f *form) FoldIsOpen() bool {
+	return slices.ContainsFunc(f.FoldedFields(), func(field *field) bool { return field.Err != nil || field.Value != "" })
 }
 
 // addNameConfirmationField adds the field in which the user confirms a destructive change.

@@ -79,7 +79,7 @@ func TestBadValueIsShownAtItsField(t *testing.T) {
 			{"/backups/schedule", "keep_last", "0", "place", "/backups"},
 		} {
 			n.unchanged(c[0], func() {
-				p := b.Get(c[0]).Submit(c[1:]...)
+				p := postWithFields(b, c[0], c[1:]...)
 				wantFieldError(t, p, c[1])
 				wantValuesKept(t, p, c[1:]...)
 			})
@@ -267,11 +267,11 @@ func TestFormOutlivesItsSession(t *testing.T) {
 		b := n.signIn("")
 		form := b.Get("/new-namespace")
 		n.advance(sessionLife)
-		signedOut := form.Submit("name", "acme", "labels", "env=prod").Want(http.StatusUnauthorized, "Sign in again in a new tab")
+		signedOut := form.Submit("name", "acme", "durability", "local").Want(http.StatusUnauthorized, "Sign in again in a new tab")
 		b.Get("/sign-in").Submit("token", n.adminToken)
 		signedOut.Submit().Want(http.StatusOK, "Namespace created")
-		if got := n.namespace("acme").Labels["env"]; got != "prod" {
-			t.Errorf("the label is %q", got)
+		if got := n.namespace("acme").Durability; got != "local" {
+			t.Errorf("the durability is %q", got)
 		}
 	})
 }

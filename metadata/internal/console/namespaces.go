@@ -95,15 +95,27 @@ func listNamespaces(r *request) error {
 func createNamespace(r *request) *form {
 	f := &form{
 		Title: "New namespace", Button: "Create namespace", Cancel: r.console.url("namespaces"),
-		Effects: []string{"The namespace gets its own keys and limits, and a read-write token, which the next page shows once."},
+		Effects: []string{
+			"The namespace gets its own keys and limits, and a read-write token, which the next page shows once. " +
+				"Its Settings page has more limits, eviction, labels and the other settings.",
+		},
+		FoldTitle: "Group and shards",
 		Fields: []*field{
 			{Name: "name", Label: "Name", Example: "acme", Help: "Without spaces or slashes."},
 		},
 	}
 	var settings []setting.Setting
-	for s := range setting.InOrder("limits", "eviction", setting.Others) {
-		if s.SettableAtCreation() {
-			settings, f.Fields = append(settings, s), append(f.Fields, creationFields(s)...)
+	for s := range setting.InOrder("durability", "limits", setting.Others) {
+		asked := s.Name == "durability" || s.Name == "limits"
+		// The other settings are left to the settings page, unless the request has them, as one from a page of an earlier release does.
+		offered := asked || placesNamespace(s) || r.PostForm.Has(s.JSONName())
+		if !offered || !s.SettableAtCreation() {
+			continue
+		}
+		settings = append(settings, s)
+		for _, field := range creationFields(s) {
+			field.Folded = !asked
+			f.Fields = append(f.Fields, field)
 		}
 	}
 	f.submit = func() error {

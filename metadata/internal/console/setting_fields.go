@@ -68,6 +68,11 @@ func settingField(s setting.Setting) *field {
 	return f
 }
 
+// placesNamespace reports whether a setting decides where a new namespace's data goes. To change that later, the data must move.
+func placesNamespace(s setting.Setting) bool {
+	return s.Kind == setting.Group || s.Kind == setting.Selector || s.Kind == setting.Shards
+}
+
 // creationFields returns the fields of a setting in the form for a new namespace.
 func creationFields(s setting.Setting) []*field {
 	if s.Kind == setting.Limits {

@@ -84,7 +84,7 @@ func TestEverySetting(t *testing.T) {
 				}
 			}
 			if s.SettableAtCreation() {
-				b.Get("/new-namespace").Submit(append(c.fields, "name", "new-"+s.Name)...).Want(http.StatusOK, "Namespace created")
+				postWithFields(b, "/new-namespace", append(c.fields, "name", "new-"+s.Name)...).Want(http.StatusOK, "Namespace created")
 				check("new-"+s.Name, true)
 			}
 			if c.form == "" {
