@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"net/url"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -145,25 +144,6 @@ func (c *Config) valueError(key string, err error) error {
 // KeyError prefixes an error with the flag and the environment variable of a key.
 func KeyError(key string, err error) error {
 	return fmt.Errorf("--%s (%s): %w", key, EnvName(key), err)
-}
-
-// foreignVariables matches the ATOLL_ variables that are neither configuration keys nor typos. Some belong to "atoll
-// import", the tests or deploy/compose/docker-compose.yml. Docker and Kubernetes set the others for a service named
-// atoll.
-var foreignVariables = regexp.MustCompile(`^ATOLL_((SOURCE|TARGET)_PASSWORD|REQUIRE|KVROCKS|S3|IMAGE|JOIN_DIR|BACKUP_DIR|HTTP_PORT|RESP_(PORT|ADVERTISE)_\d+|(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP)(_\w+)?))=|^ATOLL_\w*PORT=(tcp|udp)://`)
-
-// unknownVariables returns the ATOLL_ variables that are neither keys nor foreignVariables. They may be typos, so
-// commands warn about them.
-func unknownVariables(environ []string) []string {
-	var unknown []string
-	for _, e := range environ {
-		name, _, _ := strings.Cut(e, "=")
-		known := name == UpgradeHoldVariable || slices.ContainsFunc(table, func(k Key) bool { return EnvName(k.Name) == name })
-		if strings.HasPrefix(name, envPrefix) && !known && !foreignVariables.MatchString(e) {
-			unknown = append(unknown, name)
-		}
-	}
-	return unknown
 }
 
 // readFile returns the values in a config file. It rejects an empty file, which a failed copy may leave: a node that

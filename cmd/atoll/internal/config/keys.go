@@ -22,7 +22,7 @@ const (
 	kindMode     kind = "octal"    // permissions of a file
 )
 
-// Key is one row of the configuration table. It defines the flag --name, the variable ATOLL_NAME and the YAML key, how
+// Key is one row of the configuration table. It defines the flag --name, the environment variable and the YAML key, how
 // their values are validated, and their entries in --help and docs/reference/configuration.md.
 type Key struct {
 	Name     string

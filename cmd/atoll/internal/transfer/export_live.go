@@ -18,9 +18,6 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// targetPassword is the environment variable with the password of an export's target.
-const targetPassword = "ATOLL_TARGET_PASSWORD"
-
 const liveExportHelp = `With --to, the export copies the namespace into a running Redis, Valkey, Kvrocks or Redis Cluster, and then follows its
 changes until it is interrupted. Repeating the command resumes it, and takes over from a run that is still following.
 --finish catches up, makes the namespace read-only, and copies the last changes, the functions and the search indexes. It
@@ -47,7 +44,7 @@ func (f *liveExportFlags) register(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.leaveOut, "leave-out", false, "with --to: skip and count what the target can't hold")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "with --to: print what would be deleted, would be left out or would stop the export, and change nothing")
 	flags.BoolVar(&f.verify, "verify", false, "with --to: compare the namespace with the target key by key; with --finish: export first, and finish only if nothing differs")
-	f.access.register(flags, "target", targetPassword)
+	f.access.register(flags, "target", config.TargetPasswordVariable)
 }
 
 // check refuses flags that contradict each other. file is the value of --rdb.

@@ -45,16 +45,12 @@ func (f *importFlags) register(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.verify, "verify", false, "compare the source with the namespaces key by key, and list the first differences; with --finish: import first, and make the namespaces writable only if nothing differs")
 	flags.BoolVar(&f.leaveOut, "leave-out", false, "skip values that can't be imported, and list the first of them")
 	flags.StringSliceVar(&f.skip, "skip", nil, "commands to skip in the source's replication stream")
-	f.access.register(flags, "source", sourcePassword)
+	f.access.register(flags, "source", config.SourcePasswordVariable)
 	flags.StringVar(&f.spoolDir, "spool-dir", os.TempDir(), "directory that buffers the source's writes during the initial copy, and standard input")
 	flags.StringVar(&f.spoolMax, "spool-max", "16GiB", "maximum size of that buffer; the import fails if it is exceeded")
 	flags.StringArrayVar(&f.renames, "rename", nil, "kvrocks:// only: import the namespace OLD as NEW; all others keep their names (OLD=NEW, repeatable)")
 	flags.StringArrayVar(&f.newTokens, "new-token", nil, "kvrocks:// only: generate a token for this namespace instead of reusing its Kvrocks token, and print it once (repeatable)")
 }
-
-// sourcePassword is the environment variable with the source's password. Unlike an argument, it is hidden from other
-// users.
-const sourcePassword = "ATOLL_SOURCE_PASSWORD"
 
 // ImportCommand builds the "atoll import" command.
 func ImportCommand(p *cli.Program) *cobra.Command {
