@@ -53,6 +53,7 @@ func (n *Node) openMember() error {
 		// The other members.
 		Conn:             n.conns.Get,
 		DirectConn:       n.directConnFunc(),
+		DialTCP:          n.cfg.Machine.DialTCP,
 		Replicated:       n.sessions.hooks.sendReplicated,
 		BytesPerSecond:   n.cfg.SyncRateBytes,
 		SnapshotIdle:     n.cfg.SnapshotIdle,

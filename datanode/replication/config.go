@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/lost"
@@ -48,6 +49,8 @@ type Config struct {
 	Conn func(address string) (grpc.ClientConnInterface, error)
 	// DirectConn returns a client that gives each stream a connection of its own. The log uses it from format version 6 on.
 	DirectConn func(address string) grpc.ClientConnInterface
+	// DialTCP opens a plain connection to a cluster address, to learn whether a process listens there. It may be nil.
+	DialTCP func(ctx context.Context, address string) (net.Conn, error)
 	// Replicated is called when a replica's acknowledgement may have ended the wait of `replicated` replies. It reports whether
 	// any reply was waiting, and must not block.
 	Replicated func() (awaited bool)
