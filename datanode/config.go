@@ -77,6 +77,8 @@ type Config struct {
 	DirectReadsAbove int64
 	// AvailableMemoryBytes is the memory of the container or the machine, which the node only reports. 0 means unknown.
 	AvailableMemoryBytes int64
+	// MemoryBudgetBytes is the memory that the operator has given the process, which the node only reports. 0 means that none is set.
+	MemoryBudgetBytes int64
 
 	BlockCacheBytes  int64
 	RowCacheBytes    int

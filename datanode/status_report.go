@@ -89,6 +89,7 @@ func (r *reportSource) AddUses(to *atollpb.NodeReport, again bool) {
 	to.Load = r.usage.NodeLoad()
 	if to.Load != nil {
 		to.Load.MemoryLimitBytes = uint64(max(r.n.cfg.AvailableMemoryBytes, 0))
+		to.Load.MemoryBudgetBytes = uint64(max(r.n.cfg.MemoryBudgetBytes, 0))
 	}
 }
 

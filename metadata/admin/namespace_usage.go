@@ -91,7 +91,8 @@ func nodeLoadJSON(state *raftfsm.State, l *atollpb.NodeLoad) *adminapi.NodeLoad 
 		return nil
 	}
 	out := &adminapi.NodeLoad{
-		ProcessorMsPerSecond: uint64(l.ProcessorMsPerSecond), Processors: uint64(l.Processors), MemoryBytes: l.MemoryBytes, MemoryLimitBytes: l.MemoryLimitBytes,
+		ProcessorMsPerSecond: uint64(l.ProcessorMsPerSecond), Processors: uint64(l.Processors),
+		MemoryBytes: l.MemoryBytes, MemoryLimitBytes: l.MemoryLimitBytes, MemoryBudgetBytes: l.MemoryBudgetBytes,
 	}
 	for _, use := range l.Busiest {
 		if n := state.Namespace(use.NamespaceId); n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {

@@ -2,7 +2,7 @@ package adminapi
 
 // Load is the work that a namespace causes. A figure is absent if it is 0, or if the nodes run an earlier release.
 type Load struct {
-	ExecutionMsPerSecond   float64 `json:"execution_ms_per_second,omitempty" doc:"time spent executing commands during the last 10 seconds or so, without waits for locks, replicas and limits; 1000 is one processor"`
+	ExecutionMsPerSecond   float64 `json:"execution_ms_per_second,omitempty" doc:"time spent executing commands during the last 10 seconds or so, without waits for locks, replicas and limits; it includes disk reads, and is not processor time; 1000 is one command running at all times"`
 	DiskReadBytesPerSecond uint64  `json:"disk_read_bytes_per_second,omitempty" doc:"bytes that commands read from the disk"`
 	LoggedBytesPerSecond   uint64  `json:"logged_bytes_per_second,omitempty" doc:"bytes that commands wrote to the replication log"`
 	LatencyUs              float64 `json:"latency_us,omitempty" doc:"mean execution time of a command, in microseconds"`
@@ -45,7 +45,8 @@ type NodeLoad struct {
 	ProcessorMsPerSecond uint64          `json:"processor_ms_per_second" doc:"processor time that the node's process used during the last 10 seconds or so; 1000 is one processor"`
 	Processors           uint64          `json:"processors" doc:"number of processors that the process may use"`
 	MemoryBytes          uint64          `json:"memory_bytes,omitempty" doc:"resident memory of the process; absent if the system doesn't report it"`
-	MemoryLimitBytes     uint64          `json:"memory_limit_bytes,omitempty" doc:"memory that the process may use; absent if it is unknown"`
+	MemoryLimitBytes     uint64          `json:"memory_limit_bytes,omitempty" doc:"memory that the process may use, which is the container's limit or else the machine's memory; absent if it is unknown"`
+	MemoryBudgetBytes    uint64          `json:"memory_budget_bytes,omitempty" doc:"the node's configuration key memory; absent if it is not set, or the node runs an earlier release"`
 	Busiest              []NamespaceLoad `json:"busiest,omitempty" doc:"up to 10 namespaces with the most execution time on this node, in that order"`
 }
 

@@ -51,7 +51,7 @@ type HistoryPoint struct {
 	Bytes             uint64    `json:"bytes" doc:"size of the keys and values at the end of the interval"`
 
 	LatencyP99Us           float64 `json:"latency_p99_us,omitempty" doc:"execution time that 99% of the commands stayed within, in microseconds, in the worst 30 seconds of the interval; absent if none was measured"`
-	ExecutionMsPerSecond   float64 `json:"execution_ms_per_second,omitempty" doc:"time spent executing commands; 1000 is one processor"`
+	ExecutionMsPerSecond   float64 `json:"execution_ms_per_second,omitempty" doc:"time spent executing commands, including their disk reads; 1000 is one command running at all times"`
 	DiskReadBytesPerSecond float64 `json:"disk_read_bytes_per_second,omitempty" doc:"bytes that commands read from the disk"`
 	LoggedBytesPerSecond   float64 `json:"logged_bytes_per_second,omitempty" doc:"bytes that commands wrote to the replication log"`
 	EvictionsPerSecond     float64 `json:"evictions_per_second,omitempty" doc:"keys that the eviction policy deleted"`

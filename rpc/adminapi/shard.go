@@ -20,7 +20,7 @@ type ShardUsage struct {
 	Keys                 uint64            `json:"keys"`
 	Bytes                uint64            `json:"bytes" doc:"size of the keys and values"`
 	CommandsPerSecond    uint64            `json:"commands_per_second"`
-	ExecutionMsPerSecond float64           `json:"execution_ms_per_second,omitempty" doc:"time spent executing commands; 1000 is one processor"`
+	ExecutionMsPerSecond float64           `json:"execution_ms_per_second,omitempty" doc:"time spent executing commands, including their disk reads; 1000 is one command running at all times"`
 	PercentOfHard        map[string]uint64 `json:"percent_of_hard,omitempty" doc:"percentage in use of the shard's share of the hard limits on keys and bytes, rounded down"`
 }
 

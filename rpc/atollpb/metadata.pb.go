@@ -1893,12 +1893,13 @@ type NodeLoad struct {
 	ProcessorMsPerSecond uint32                 `protobuf:"varint,1,opt,name=processor_ms_per_second,json=processorMsPerSecond,proto3" json:"processor_ms_per_second,omitempty"` // used by the process
 	Processors           uint32                 `protobuf:"varint,2,opt,name=processors,proto3" json:"processors,omitempty"`                                                     // that the process may use
 	MemoryBytes          uint64                 `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`                                // resident
-	MemoryLimitBytes     uint64                 `protobuf:"varint,4,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"`               // 0: unknown
+	MemoryLimitBytes     uint64                 `protobuf:"varint,4,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"`               // of the container or the machine; 0: unknown
 	Busiest              []*NamespaceUse        `protobuf:"bytes,5,rep,name=busiest,proto3" json:"busiest,omitempty"`                                                            // the namespaces with the most execution time, in that order; bounded
 	// For how long the first of them has taken most of the node's execution time while the node was busy; 0: it doesn't.
-	DominantMs    uint64 `protobuf:"varint,6,opt,name=dominant_ms,json=dominantMs,proto3" json:"dominant_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DominantMs        uint64 `protobuf:"varint,6,opt,name=dominant_ms,json=dominantMs,proto3" json:"dominant_ms,omitempty"`
+	MemoryBudgetBytes uint64 `protobuf:"varint,7,opt,name=memory_budget_bytes,json=memoryBudgetBytes,proto3" json:"memory_budget_bytes,omitempty"` // the configuration key memory; 0: not set, or the node runs an earlier release
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *NodeLoad) Reset() {
@@ -1969,6 +1970,13 @@ func (x *NodeLoad) GetBusiest() []*NamespaceUse {
 func (x *NodeLoad) GetDominantMs() uint64 {
 	if x != nil {
 		return x.DominantMs
+	}
+	return 0
+}
+
+func (x *NodeLoad) GetMemoryBudgetBytes() uint64 {
+	if x != nil {
+		return x.MemoryBudgetBytes
 	}
 	return 0
 }
@@ -6524,7 +6532,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x14stray_copies_pending\x18( \x01(\bR\x12strayCopiesPending\x12\x1f\n" +
 	"\vactivity_ms\x18) \x01(\rR\n" +
 	"activityMs\x12&\n" +
-	"\x04load\x18* \x01(\v2\x12.atoll.v1.NodeLoadR\x04load\"\x85\x02\n" +
+	"\x04load\x18* \x01(\v2\x12.atoll.v1.NodeLoadR\x04load\"\xb5\x02\n" +
 	"\bNodeLoad\x125\n" +
 	"\x17processor_ms_per_second\x18\x01 \x01(\rR\x14processorMsPerSecond\x12\x1e\n" +
 	"\n" +
@@ -6534,7 +6542,8 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x12memory_limit_bytes\x18\x04 \x01(\x04R\x10memoryLimitBytes\x120\n" +
 	"\abusiest\x18\x05 \x03(\v2\x16.atoll.v1.NamespaceUseR\abusiest\x12\x1f\n" +
 	"\vdominant_ms\x18\x06 \x01(\x04R\n" +
-	"dominantMs\"\xe7\x02\n" +
+	"dominantMs\x12.\n" +
+	"\x13memory_budget_bytes\x18\a \x01(\x04R\x11memoryBudgetBytes\"\xe7\x02\n" +
 	"\fMoveProgress\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12)\n" +

@@ -104,7 +104,7 @@ const (
 	durabilityHelp = "when a write is acknowledged: async (at once, fsynced within a second), local (after fsync), replicated (written by every in-sync member) or durable (fsynced by every in-sync member)"
 	labelHelp      = "set a label, KEY=VALUE; in an update, KEY- removes it; may be repeated"
 	limitHelp      = "set a limit, NAME=HARD[:SOFT] or NAME=none, where NAME is keys, bytes, connections, commands_per_second,\n" +
-		"in_bytes_per_second, out_bytes_per_second, value_bytes or execution_ms_per_second (1000 is one processor);\n" +
+		"in_bytes_per_second, out_bytes_per_second, value_bytes or execution_ms_per_second (1000 is one command running at all times);\n" +
 		"write sizes as 10GiB and counts as 100k; HARD 0 sets only a soft limit; may be repeated"
 )
 

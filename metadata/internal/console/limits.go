@@ -93,7 +93,7 @@ func changeLimits(r *request) *form {
 		Title: "Limits and eviction", Button: "Save limits", Cancel: r.namespaceURL("settings"),
 		Effects: []string{
 			"A hard limit refuses or delays what would exceed it, and a soft limit only warns. Connections and rates count on each node separately. " +
-				"Write sizes as 10GiB and counts as 100k, and leave a field empty for no limit. An execution time of 100 ms per second is a tenth of a processor.",
+				"Write sizes as 10GiB and counts as 100k, and leave a field empty for no limit. An execution time of 100 ms per second lets commands run for a tenth of the time.",
 			"With an eviction policy, Atoll deletes keys as soon as you save, until the namespace is within its hard limits.",
 		},
 	}

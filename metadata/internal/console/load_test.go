@@ -85,12 +85,31 @@ func TestNodePage(t *testing.T) {
 			"/v1/problems": `{"problems":[{"code":"node_down","subject":"node c","summary":"is silent"},{"subject":"metadata node a","summary":"is silent"}]}`,
 		})
 		primary := b.Get("/data-nodes/a").Want(http.StatusOK, "primary of group 1 serving", "Processor 25% of 4 processors", "Memory 1 MiB of 2 MiB", "Disk 75% used, 1 KiB free",
-			"Lag 30 ms of the slowest replica", "<b> 1 1.5 ms 9 ms 2 KiB/s 3 MiB/s 343 ms/s (34% of a processor)")
+			"Lag 30 ms of the slowest replica", "<b> 1 1.5 ms 9 ms 2 KiB/s 3 MiB/s 343 ms/s")
 		if problems := webtest.Text(primary.ByID("problems")); problems != "" {
 			t.Errorf("the page has the problems of other nodes: %s", problems)
 		}
 		b.Get("/data-nodes/b").Want(http.StatusOK, "out of sync", "Lag 30 ms 2 KiB behind the primary")
 		b.Get("/data-nodes/c").Want(http.StatusOK, "not reporting", "is silent", "Processor – not reported", "Disk 75%", "Lag – not known", "has not reported its load")
 		b.Get("/data-nodes/d").Want(http.StatusOK, "Disk – not measured yet")
+	})
+}
+
+// A node's memory is compared with its budget, unless the container or the machine has less.
+func TestNodePageShowsMemoryBudget(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		n := newNode(t)
+		b := n.signIn("")
+		for fields, want := range map[string]string{
+			`"memory_budget_bytes":2097152,"memory_limit_bytes":8388608`: "Memory 1 MiB of 2 MiB",
+			`"memory_budget_bytes":8388608,"memory_limit_bytes":4194304`: "Memory 1 MiB of 4 MiB",
+			`"memory_budget_bytes":2097152`:                              "Memory 1 MiB of 2 MiB",
+			`"processors":1`:                                             "Memory 1 MiB Disk",
+		} {
+			n.fakeReplies(map[string]string{
+				"/v1/nodes/a": `{"id":"a","group":1,"live":true,"report":{"state":"serving","load":{"memory_bytes":1048576,` + fields + `}}}`,
+			})
+			b.Get("/data-nodes/a").Want(http.StatusOK, want)
+		}
 	})
 }

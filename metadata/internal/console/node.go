@@ -70,7 +70,16 @@ func (p nodePage) ProcessorPercent() int {
 	return percent(p.Load.ProcessorMsPerSecond, 1000*p.Load.Processors)
 }
 
-// ExecutionPercent returns a namespace's execution time as a share of one processor.
+// MemoryMax returns the node's memory budget, or the memory of its container or machine if that is less or no budget is set. 0 means unknown.
+func (p nodePage) MemoryMax() uint64 {
+	budget, available := p.Load.MemoryBudgetBytes, p.Load.MemoryLimitBytes
+	if budget == 0 || available == 0 {
+		return max(budget, available)
+	}
+	return min(budget, available)
+}
+
+// ExecutionPercent returns a namespace's execution time as a share of the elapsed time.
 func (nodePage) ExecutionPercent(n adminapi.NamespaceLoad) int {
 	return percent(uint64(n.ExecutionMsPerSecond), 1000)
 }

@@ -61,9 +61,9 @@ func TopCommand(p *cli.Program) *cobra.Command {
 Keys and bytes come from each shard's primary. Connections and the last second's rates are summed over the live nodes.
 LIMITED counts the commands that a hard limit has rejected or delayed.
 
-The load is that of the last 10 seconds. EXEC is the execution time as a percentage of one processor, DISK/S and LOG/S are
-the bytes read from the disk and logged, and MEAN and P99 are the execution time of a command. A narrow terminal leaves out
-some columns, but never the one that is sorted by.
+The load is that of the last 10 seconds. EXEC is the execution time, including disk reads: 100% means that one command
+was running at all times, on average. DISK/S and LOG/S are the bytes read from the disk and logged, and MEAN and P99 are the
+execution time of a command. A narrow terminal leaves out some columns, but never the one that is sorted by.
 
 On a terminal, - means that nothing was reported: the namespace is empty and unused, or its primary is down. LIMIT shows
 the percentage used of the nearest hard limit, with * if a soft limit is exceeded, or the state of a namespace that

@@ -39,7 +39,7 @@ type Score struct {
 	Namespace *atollpb.Namespace
 	// The criteria of the order, the most important first.
 	limited  uint64        // 1 if a command was refused or delayed within LimitedWindow.
-	percent  uint64        // The highest use of any hard limit, or of one processor.
+	percent  uint64        // The highest use of any hard limit, or the execution time as a share of the elapsed time.
 	load     adminapi.Load // On all nodes. The order uses its execution time.
 	commands uint64        // Per second, on all nodes.
 	bytes    uint64        // The size on the primaries.
