@@ -118,10 +118,11 @@ var groupTroubles = []Trouble{
 		Meaning: "A replica's rows differ from the primary's. Atoll doesn't know which is right, so it replaces nothing.",
 		Action:  "The replica's log names the keys. Find out which node has the correct data, and replace the other node's data.",
 		Details: "\n\n" +
-			"1. Read some of the keys on both nodes, and run `atoll debug verify` on each while it is stopped.\n" +
+			"1. Read some of the keys on both nodes. If you stop the replica, `atoll debug verify` checks its files.\n" +
 			"2. If the replica is right, make it the primary with `atoll group set-primary NODE`.\n" +
 			"3. Stop the node that is wrong, run [`atoll node replace-data`](docs/incidents.md#a-nodes-disk-is-lost-or-damaged), and start it.\n\n" +
-			"To undo that, stop the node, move `<data-dir>/data` away, and put `<data-dir>/replaced-TIME/data` in its place.",
+			"It is over when `atoll_replication_differing_ranges` is 0. " +
+			"To undo step 3, stop the node, move `<data-dir>/data` away, and put `<data-dir>/replaced-TIME/data` in its place.",
 		Problems: []Problem{{Kind: CopiesDiffer, Code: "copies_differ", Severity: critical}},
 		Alerts: []Alert{{
 			Name: "AtollCopiesDiffer", Severity: critical,
