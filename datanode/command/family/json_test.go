@@ -16,7 +16,7 @@ import (
 
 func bulkReply(text string) string { return fmt.Sprintf("$%d\r\n%s\r\n", len(text), text) }
 
-// These are the differences from Redis that docs/reference/json.md lists, and the forms that only Kvrocks has.
+// These are the differences from Redis, of which docs/reference/json.md lists the main ones, and the forms that only Kvrocks has.
 func TestJSONBeyondRedis(t *testing.T) {
 	b := commandtest.New(t)
 	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret),

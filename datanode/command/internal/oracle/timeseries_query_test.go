@@ -17,7 +17,8 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// seriesQueryDice draws series, and queries of them. It avoids the differences that docs/reference/timeseries.md lists.
+// seriesQueryDice draws series, and queries of them. It avoids the differences from Redis, of which
+// docs/reference/timeseries.md lists the main ones.
 type seriesQueryDice struct {
 	*rand.Rand
 	nans    bool // Some values are NaN.
