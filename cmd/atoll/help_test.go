@@ -104,7 +104,7 @@ func TestEveryFlagAndCommandIsInHelpManualAndCompletion(t *testing.T) {
 // --help stays short, and says how many commands and flags it leaves out.
 func TestShortHelp(t *testing.T) {
 	t.Parallel()
-	const commandsMax, flagsMax, nodeFlagsMax, helpFlags = 16, 12, 18, 2
+	const commandsMax, flagsMax, nodeFlagsMax, helpFlags = 16, 15, 18, 2
 	for _, c := range sizetest.Sample(t, 20, allCommands()) {
 		path := c.CommandPath()
 		if strings.HasPrefix(path, "atoll debug pebble") {
@@ -121,6 +121,16 @@ func TestShortHelp(t *testing.T) {
 		}
 		if len(flags) > limit || len(subcommands) > commandsMax {
 			t.Errorf("%s --help shows the flags %v and the commands %v: shorten it in help_briefs.go", path, flags, subcommands)
+		}
+		text, _, _ := strings.Cut(brief, "\nFlags:\n")
+		text, _, _ = strings.Cut(text, " flags:\n")
+		for _, m := range regexp.MustCompile(`--([a-z-]*[a-z])`).FindAllStringSubmatch(text, -1) {
+			if limit == flagsMax && c.Flags().Lookup(m[1]) != nil && !strings.HasPrefix(m[1], "help") && !slices.Contains(flags, m[1]) {
+				t.Errorf("%s --help names --%s, and doesn't describe it", path, m[1])
+			}
+		}
+		if c.HasExample() && !strings.Contains(brief, "\nExamples:\n") {
+			t.Errorf("%s --help leaves out all examples", path)
 		}
 		_, hint, _ := strings.Cut(strings.Join(strings.Fields(brief), " "), path+" --help-all shows")
 		for noun, omitted := range map[string]int{
@@ -179,7 +189,7 @@ func TestHelpOrder(t *testing.T) {
 	t.Parallel()
 	for path, want := range map[string]string{
 		"atoll":              "Run, Tenants, Cluster, Sign-in, Data, Flags",
-		"atoll server":       "Examples, Node, Memory, Redis clients, Sentinel and load balancers, Admin API and console, Cluster, Metrics and logs",
+		"atoll server":       "Examples, Node, Memory, Redis clients, Sentinel and load balancers, Admin API and console, Cluster, Metrics and logs, Backups, saves and restores",
 		"atoll ns":           "Create and change, Restrict and delete, Recover, Move between groups",
 		"atoll ns create":    "Examples, Flags, Connection flags, Output flags",
 		"atoll cli":          "Examples, Flags, Connection flags",

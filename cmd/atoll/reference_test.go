@@ -32,8 +32,6 @@ Each key is a flag (~--resp-addr~), an environment variable (~ATOLL_RESP_ADDR~) 
 
 Addresses are host:port, and lists are separated by commas. Sizes are bytes, or have the unit KiB, MiB, GiB or TiB.
 Numbers may be written as 100k or 1.5M, and durations as 250ms, 1h30m or 30d.
-
-A *history* is one unbroken line of writes in a group's log. A forced failover begins a new one.
 `
 
 // reference renders the page: one table of configuration keys for each kind of process that accepts them.

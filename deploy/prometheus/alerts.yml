@@ -11,7 +11,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $labels.instance }} can''t be scraped'
-          action: 'atoll status names the node. If it runs, check its network. Otherwise the end of its log says why it ended; a log that breaks off usually means too little memory.'
+          action: 'If the process has ended or restarted, the end of its log says why. A log that breaks off usually means too little memory. If it has kept running, check its network.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atolldown
       - alert: AtollNodeMissing
         expr: 'atoll_control_nodes - atoll_control_live_nodes > 0'
@@ -20,7 +20,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $value }} registered data nodes don''t report'
-          action: 'atoll status names the node. If it runs, check its network. Otherwise the end of its log says why it ended; a log that breaks off usually means too little memory.'
+          action: 'If the process has ended or restarted, the end of its log says why. A log that breaks off usually means too little memory. If it has kept running, check its network.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollnodemissing
       - alert: AtollRestarts
         expr: 'changes(process_start_time_seconds{job="atoll"}[30m]) > 2'
@@ -28,7 +28,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} started {{ $value }} times in half an hour'
-          action: 'atoll status names the node. If it runs, check its network. Otherwise the end of its log says why it ended; a log that breaks off usually means too little memory.'
+          action: 'If the process has ended or restarted, the end of its log says why. A log that breaks off usually means too little memory. If it has kept running, check its network.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollrestarts
       - alert: AtollNodeNotServing
         expr: 'max by (instance, state) (atoll_node_state{state=~"loading|syncing"}) == 1'
@@ -383,7 +383,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $value }} wrong tokens a second at {{ $labels.instance }}'
-          action: 'atoll token list NAMESPACE shows the valid tokens.'
+          action: 'Find the client with the old token, and give it a valid one. atoll token list NAMESPACE shows those.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atollwrongtokens
       - alert: AtollNamespaceLimited
         expr: 'sum by (namespace) (rate(atoll_namespace_quota_refusals_total[5m])) > 1'

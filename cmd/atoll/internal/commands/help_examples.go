@@ -132,7 +132,7 @@ func examples() map[string]string {
 			"atoll bench --a 127.0.0.1:6379 --workloads cache,limiter,list-queue,mixed --pipelines 1 --keys 100 --requests 200 --rounds 1",
 		"import": "atoll import redis://192.0.2.7:6379 --into acme --finish\natoll import rediss://reader@192.0.2.7:6379 --map 0=shop/3 --finish\n" +
 			"atoll import redis://192.0.2.7:6379 --into acme --verify",
-		"config":       "atoll config\natoll config --changed --config atoll.yaml --idle-timeout 90s",
+		"config":       "atoll config\natoll config --changed --config atoll.yaml",
 		"debug bundle": "atoll debug bundle bundle.tar.gz --resp-addr 127.0.0.1:6379",
 		"debug verify": "atoll debug verify --data-dir /var/lib/atoll",
 		"man":          "atoll man man1",

@@ -24,8 +24,8 @@ func recoveries() []recovery {
 		{"the metadata is from an older disk", "meta recover"},
 		{"most metadata nodes are lost", "meta restore"},
 		{"the active region is lost", "region promote"},
-		{"all servers are lost", "server --from"},
-		{"all separate data nodes are lost", "backup restore"},
+		{"the whole cluster is lost", "server --from"},
+		{"the same, with separate metadata nodes", "backup restore"},
 	}
 }
 

@@ -91,7 +91,7 @@ func (v *flagValue) Type() string { return string(v.key.Kind) }
 //
 // A command that takes a node's whole configuration lists each key as the table says. If any other command calls a
 // node, keys such as data-dir and resp-addr say how to reach that node. They are its connection flags, of which --help
-// shows the addresses and the token. If it only works on files, its keys have no topic, like its own flags.
+// shows the addresses, the directory and the token. If it only works on files, its keys have no topic, like its own flags.
 func AddFlags(flags *pflag.FlagSet, names []string) {
 	configuresNode := !slices.ContainsFunc(NodeKeys(), func(name string) bool { return !slices.Contains(names, name) })
 	callsNode := slices.ContainsFunc(names, func(name string) bool { return name == "timeout" || name == "token" || name == "probe-addr" })
@@ -105,7 +105,7 @@ func AddFlags(flags *pflag.FlagSet, names []string) {
 		case callsNode:
 			k.Topic = TopicConnection
 			k.Help = cmp.Or(k.clientHelp, k.Help)
-			k.Common = slices.Contains([]string{"admin-addr", "resp-addr", "http-addr", "probe-addr", "token"}, name)
+			k.Common = slices.Contains([]string{"admin-addr", "resp-addr", "http-addr", "probe-addr", "data-dir", "token"}, name)
 		default:
 			k.Topic = ""
 		}

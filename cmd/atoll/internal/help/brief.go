@@ -2,17 +2,21 @@ package help
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
 // Brief says which parts of a command's help --help shows. A field that is zero shows all of its part.
 type Brief struct {
 	Paragraphs int    // How many paragraphs of the description follow its summary.
-	Flags      string // The names of flags, separated by spaces. Configuration keys with a topic are also shown if they are Common.
+	Flags      string // The names of flags, separated by spaces. Common configuration keys, and flags that the shown text names, are shown too.
 	Commands   string // The names of the subcommands, separated by spaces.
 }
 
@@ -29,6 +33,26 @@ func isCommonCommand(parent, c *cobra.Command) bool {
 	return len(listed) == 0 || slices.Contains(listed, c.Name())
 }
 
+// isCommonFlag reports whether a command's --help shows one of its flags, whatever its examples use.
+func isCommonFlag(c *cobra.Command, f *pflag.Flag) bool {
+	listed := strings.Fields(c.Annotations[flagsAnnotation])
+	text, _ := description(c, false)
+	if slices.Contains(listed, f.Name) || namesFlag(text, f) {
+		return true
+	}
+	if topicOf(f) == ownTopic {
+		return len(listed) == 0
+	}
+	key, _ := config.KeyOf(f)
+	return key.Common
+}
+
+var flagInText = regexp.MustCompile(`--[a-z-]*[a-z]`)
+
+func namesFlag(text string, f *pflag.Flag) bool {
+	return slices.Contains(flagInText.FindAllString(text, -1), "--"+f.Name)
+}
+
 // description returns the text above a command's usage line, and whether paragraphs are left out of it.
 func description(c *cobra.Command, all bool) (text string, shortened bool) {
 	text = cmp.Or(c.Long, c.Short)
@@ -41,7 +65,7 @@ func description(c *cobra.Command, all bool) (text string, shortened bool) {
 }
 
 // examples returns the lines of a command's examples. For --help, it leaves out those that use one of the command's own flags that
-// its Brief doesn't list.
+// isn't common.
 func examples(c *cobra.Command, all bool) string {
 	isOmittedFlag := func(word string) bool {
 		name, isFlag := strings.CutPrefix(word, "--")

@@ -41,11 +41,12 @@ func flagRows(c *cobra.Command, all bool) (rows []row, omitted int) {
 	}
 	slices.SortStableFunc(flags, func(a, b *pflag.Flag) int { return position(a) - position(b) })
 
+	shownExamples := examples(c, all)
 	for _, topic := range slices.Concat([]config.Topic{ownTopic}, config.Topics(), []config.Topic{helpTopic}) {
 		for _, f := range flags {
 			switch {
 			case f.Hidden, topicOf(f) != topic, topic == helpTopic && !all:
-			case !all && !isCommonFlag(c, f):
+			case !all && !isCommonFlag(c, f) && !namesFlag(shownExamples, f):
 				omitted++
 			default:
 				rows = append(rows, flagRow(topic, f))
@@ -53,19 +54,6 @@ func flagRows(c *cobra.Command, all bool) (rows []row, omitted int) {
 		}
 	}
 	return rows, omitted
-}
-
-// isCommonFlag reports whether a command's --help shows one of its flags.
-func isCommonFlag(c *cobra.Command, f *pflag.Flag) bool {
-	listed := strings.Fields(c.Annotations[flagsAnnotation])
-	if slices.Contains(listed, f.Name) {
-		return true
-	}
-	if topicOf(f) == ownTopic {
-		return len(listed) == 0
-	}
-	key, _ := config.KeyOf(f)
-	return key.Common
 }
 
 // topicOf returns the heading of a flag.

@@ -33,7 +33,7 @@ var clientTroubles = []Trouble{
 	{
 		Title:   "Clients send wrong tokens",
 		Meaning: "A client has an old token, or somebody is guessing.",
-		Action:  "`atoll token list NAMESPACE` shows the valid tokens.",
+		Action:  "Find the client with the old token, and give it a valid one. `atoll token list NAMESPACE` shows those.",
 		Alerts: []Alert{{
 			Name: "AtollWrongTokens", Severity: warning, For: "5m",
 			Expr:    "rate(atoll_resp_auth_failures_total[5m]) > 1",

@@ -5,8 +5,8 @@ var nodeTroubles = []Trouble{
 	{
 		Title:   "A node is down",
 		Meaning: "A process has stopped, keeps restarting, or can't be reached or scraped. A data node counts as down after 3 seconds without a report.",
-		Action: "`atoll status` names the node. If it runs, check its network. Otherwise the end of its log says why it ended; a log that breaks off " +
-			"usually means too little memory.",
+		Action: "If the process has ended or restarted, the end of its log says why. A log that breaks off usually means too little memory. " +
+			"If it has kept running, check its network.",
 		Details: "A process exits on purpose after damage or a failed fsync. See [A node doesn't start](docs/incidents.md#a-node-doesnt-start-or-serve).",
 		Problems: []Problem{
 			{Kind: NodeDown, Code: "node_down", Severity: warning},
