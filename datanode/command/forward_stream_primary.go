@@ -18,6 +18,8 @@ import (
 // The session of a write stream is served like a client's, and its buffers count as client memory. Its reply buffer holds at most
 // one frame: beginFrame reserves the header before a batch, and endFrame fills it in. So nothing may send the buffer in between.
 // Event loops only execute the ordinary case. Every refusal comes from executeStreamed.
+//
+// The primary doesn't rely on the replica's checks. It checks the token, the scope, the role and the rules of each command again.
 
 // streamedState is the state of a session that serves a write stream.
 type streamedState struct {

@@ -28,6 +28,7 @@ const (
 )
 
 // blockBytes is the size of an sstable's data blocks before compression. A point read that misses the caches reads one block.
+// It is not part of the table format: tables with other block sizes stay readable, and keep their size until they are compacted.
 const blockBytes = 4 << 10
 
 // pebbleFormat is the format version of Pebble's files, unchanged since the first release. Pebble upgrades a store to

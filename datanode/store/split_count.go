@@ -84,6 +84,7 @@ func (c *childCounter) countRow(k *rowKey, key, value []byte, set bool) (err err
 }
 
 // readOldRow returns what the row that a record replaces has counted for. It copies no value and fills no cache.
+// These reads are made one at a time, which bounds how fast a child catches up on keys that aren't cached.
 func (c *childCounter) readOldRow(k *rowKey, key []byte) (m rowcache.Meta, err error) {
 	m, ok := c.written[string(key)]
 	if ok || k.kind == kindKey && c.tx.store.filter.definitelyAbsent(xxhash.Sum64(key), false) {

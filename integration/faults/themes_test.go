@@ -7,6 +7,7 @@ import (
 )
 
 // theme is a kind of random schedule. Successive seeds take the themes in rotation.
+// A change of the themes therefore changes which schedule a seed gives.
 type theme struct {
 	name       string
 	layouts    []layout // A schedule draws one.

@@ -78,6 +78,8 @@ func onScaledVolume(t *testing.T, test func(b *bed, server *node)) {
 }
 
 // TestDiskHolders pairs each way to fill a real file system with each holder of space.
+// What TestFullDisk requires must hold here too. Status must also name a save that holds space, and the neighbour must still be able to
+// undo its flush.
 func TestDiskHolders(t *testing.T) {
 	needOneVolume(t)
 	for _, way := range fillWays() {
@@ -248,6 +250,7 @@ func (d *sharedDisk) holdExport() (check func(string)) {
 }
 
 // TestOverwritesBesideAnExport has a tenant that only overwrites its keys, on a volume without room for a second copy of them.
+// A slow export must not get its writes refused.
 func TestOverwritesBesideAnExport(t *testing.T) {
 	needOneVolume(t)
 	onScaledVolume(t, func(b *bed, server *node) {
@@ -262,6 +265,7 @@ func TestOverwritesBesideAnExport(t *testing.T) {
 }
 
 // TestStartWithoutSpace restarts a server while another program takes every free byte.
+// It must start with all its keys each time, and take writes once there is space again.
 func TestStartWithoutSpace(t *testing.T) {
 	needOneVolume(t)
 	for name, stop := range map[string]func(*cluster.Process){"stopped": (*cluster.Process).Stop, "killed": (*cluster.Process).Kill} {

@@ -89,6 +89,8 @@ func randomValue(bytes int) []byte {
 }
 
 // TestFullDisk fills a real file system through a server with default settings.
+// Status must name the tenant that has filled it, and no write of its neighbour may fail. After the tenant has removed a tenth of its data,
+// in each way of removals, half of that must fit again within recoveryBound.
 func TestFullDisk(t *testing.T) {
 	needOneVolume(t)
 	for _, r := range removals() {

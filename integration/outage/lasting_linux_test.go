@@ -29,6 +29,7 @@ type fault struct {
 }
 
 // lasting breaks the first node under load, and requires that writes through the other two succeed again within the bound.
+// Status must name the broken node, no `replicated` write may be lost, and the node must rejoin after the repair.
 func lasting(o order, prepare func(b *bed, victim *node, healthy []*node) fault, bound time.Duration) func(*bed) {
 	return func(b *bed) {
 		token := b.createNamespace("timed", workload.Replicated)

@@ -81,7 +81,8 @@ func skipWithoutOutagesFlag(t *testing.T) {
 	}
 }
 
-// Whatever reads the nodes' stderr stops or goes away, and the primary restarts.
+// TestLogReader restarts the primary after whatever reads the nodes' stderr has stopped or gone away. The primary must take writes, and the
+// nodes must still stop on request.
 func TestLogReader(t *testing.T) {
 	skipWithoutOutagesFlag(t)
 	for name, fault := range map[string]func(*journal){
@@ -112,7 +113,8 @@ func TestLogReader(t *testing.T) {
 	}
 }
 
-// Tenants' scripts log more than the queue holds, while stderr is stuck. A second signal still ends the process.
+// TestLogOverflow has tenants' scripts log more than the queue holds, while stderr is stuck. The dropped lines must be counted and
+// reported, and a second signal must still end the process.
 func TestLogOverflow(t *testing.T) {
 	skipWithoutOutagesFlag(t)
 	metrics := porttest.Addr(t)

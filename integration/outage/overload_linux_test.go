@@ -42,6 +42,9 @@ var trafficTable = []traffic{
 }
 
 // TestOverload requires that full load without a fault never changes the primary.
+//
+// A replica that keeps leaving the in-sync set gets a probation of up to ten minutes, which a pause of the machine restarts. The final
+// check for a full in-sync set can therefore fail on a busy machine.
 func TestOverload(t *testing.T) {
 	if *overloadTime == 0 {
 		t.Skip("-overload 1h runs it")

@@ -82,6 +82,7 @@ func (b *bed) watchOverlap(what string, healthy *redis.Client, ignores func(ctx 
 }
 
 // writePause measures the time from the kill of the primary to the first replicated write through another node.
+// That time must be within failoverBound, and no acknowledged write may be lost.
 func writePause(kill func(*node)) func(*bed) {
 	return func(b *bed) {
 		token := b.createNamespace("timed", workload.Replicated)

@@ -24,6 +24,8 @@ type drillBed struct {
 	token      string
 }
 
+// TestRegionDisasters requires that a cluster with one server in each region recovers from each disaster, with the commands that status
+// gives.
 func TestRegionDisasters(t *testing.T) {
 	if !*outages {
 		t.Skip("-outages runs it")

@@ -38,6 +38,8 @@ func retryCommand(p *cluster.Process, command string) {
 	})
 }
 
+// TestLostRestoreAfterSwitchingBack requires that the writes that a promotion has lost can be restored after a failback, without
+// overwriting newer ones.
 func TestLostRestoreAfterSwitchingBack(t *testing.T) {
 	p := startServerPair(t)
 	p.west.Kill()
@@ -53,6 +55,7 @@ func TestLostRestoreAfterSwitchingBack(t *testing.T) {
 	p.east.RequireReplies(p.token, "MGET key contested", "[lost newer]")
 }
 
+// TestBackupsAfterADrill lets a drill take the backups' destination over. The advice of status must resume the real cluster's backups.
 func TestBackupsAfterADrill(t *testing.T) {
 	p := startServerPair(t)
 	place := t.TempDir()

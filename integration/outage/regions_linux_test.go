@@ -26,6 +26,8 @@ type regionsBed struct {
 	link  *distantLink
 }
 
+// TestRegions measures what a standby region costs, and how long switches and promotions take. A switch must cause no loss, error or full
+// sync.
 func TestRegions(t *testing.T) {
 	if !*outages {
 		t.Skip("-outages runs it")

@@ -149,7 +149,7 @@ func (c *counter) requireRejoined(want int64) {
 	}
 }
 
-// oneOlderDisk starts the node with the older copy first, and the others one by one.
+// oneOlderDisk starts the node with the older copy first, and the others one by one. No `durable` increment may be lost.
 func oneOlderDisk(o order, end ending) func(*bed) {
 	return func(b *bed) {
 		c := b.countAndStop(o, end)
@@ -169,6 +169,7 @@ func oneOlderDisk(o order, end ending) func(*bed) {
 }
 
 // twoOlderDisks lets two nodes with older copies serve, before the only node with the increments returns.
+// The group must then stop, and the command that status names must bring the increments back.
 func twoOlderDisks(o order) func(*bed) {
 	return func(b *bed) {
 		c := b.countAndStop(o, killed)
@@ -205,6 +206,7 @@ func twoOlderDisks(o order) func(*bed) {
 	}
 }
 
+// twoReturn requires that two of three killed nodes serve without the third, and have lost no increment.
 func twoReturn(o order) func(*bed) {
 	return func(b *bed) {
 		c := b.countAndStop(o, killed)

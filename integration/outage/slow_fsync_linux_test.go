@@ -20,6 +20,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
+// TestSlowFsyncs uses strace to delay the fsyncs of a primary, and those of the replicas that could succeed it.
 func TestSlowFsyncs(t *testing.T) {
 	if !*outages {
 		t.Skip("-outages runs it")

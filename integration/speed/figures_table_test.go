@@ -42,6 +42,7 @@ const (
 // limit, and the processor times then say more than the rates.
 //
 // A round lasts a tenth of -speed.run, so the rates of writes are those of a burst.
+// With 100,000 elements, confirm a low ratio by measuring that command alone, and with longer rounds.
 func measureTable(t *testing.T) []tableLine {
 	selected, err := regexp.Compile("(?i)^(" + *speedCommands + ")$")
 	cluster.Must(t, err)

@@ -32,6 +32,8 @@ func benchSet(p *cluster.Process, args ...string) []benchLine {
 	}, args...)...)
 }
 
+// testSpeedReplicas compares `async` SETs on a primary with two replicas and on one without any. It then reports how far the replicas fall
+// behind pipelined SETs.
 func testSpeedReplicas(t *testing.T) {
 	g, alone := cluster.StartGroup(t, 3), cluster.StartGroup(t, 1).Nodes[0]
 	p := g.Nodes[g.AwaitInSync()]
@@ -68,6 +70,7 @@ func catchUp(g *cluster.Group, primary *cluster.Process) (index, behind float64,
 	return index, behind, time.Since(began)
 }
 
+// testSpeedDurability compares `replicated` with `async` SETs on 200 connections, and counts the `durable` writes that share an fsync.
 func testSpeedDurability(t *testing.T) {
 	g := cluster.StartGroup(t, 3)
 	p := g.Nodes[g.AwaitInSync()]
@@ -97,6 +100,7 @@ func testSpeedDurability(t *testing.T) {
 	}
 }
 
+// testSpeedFailover kills a primary with -speed.restart-keys keys, at rest and under load, and reports the full syncs that follow.
 func testSpeedFailover(t *testing.T) {
 	g := cluster.StartGroup(t, 3)
 	p, keys := g.Nodes[g.AwaitInSync()], strconv.Itoa(*speedRestartKeys)

@@ -20,6 +20,8 @@ var (
 	vectorsModule = flag.String("vectors.redisearch", "", "the path of an optimized RediSearch module, to compare writes with")
 )
 
+// TestVectors sends HSET and FT.SEARCH through 16 connections, without pipelining and with default settings. The images are Fashion-MNIST,
+// and testdata/vectors.py describes the other data sets. Processor time is the server's.
 func TestVectors(t *testing.T) {
 	if *vectorsDir == "" {
 		t.Skip("needs -vectors: it measures for minutes, and wants the machine for itself")

@@ -59,6 +59,7 @@ func (in *AuditParams) inPeriod(r *audit.Record) bool {
 }
 
 // page returns the selected records of a namespace's log, or of the whole log if namespaceID is 0.
+// Actors and actions have no index, so a filter by either may read all records.
 func (in *AuditParams) page(ctx context.Context, log auditLog, namespaceID uint64, labels *tokenLabels) (*reply[adminapi.AuditList], error) {
 	if !in.Until.IsZero() && !in.Since.Before(in.Until) {
 		return nil, invalidAt("query.until", "until must be later than since")

@@ -51,6 +51,7 @@ type fenceState struct {
 	staged atomic.Bool // The next log's snapshot is stored, and the current log may be gone.
 
 	// The successor takes effect before it is stored, so that a full or hanging disk can't keep a superseded node in service.
+	// If it couldn't be stored, a restarted node serves until its next contact with the successor.
 	successorMu sync.Mutex
 	successor   atomic.Pointer[lineage.Claim]
 

@@ -43,7 +43,7 @@ type Index struct {
 	NoDefaultLimit bool // FT.SEARCH without LIMIT returns all matches.
 
 	// Legacy means that the index was created in the cluster's format version 4, and keeps the rules of that version, which
-	// DESIGN.md lists. It isn't an argument of FT.CREATE.
+	// docs/reference/search.md lists. It isn't an argument of FT.CREATE.
 	Legacy bool
 	// LowerCaseOnly means that the index was created before format version 6, so its terms are in lower case instead of folded.
 	// It isn't an argument either.

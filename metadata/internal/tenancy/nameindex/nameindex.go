@@ -3,7 +3,10 @@
 // The active namespaces are divided, in name order, into blocks of about 64. Each block has a Bloom filter of its labels
 // and of all substrings of its names up to 4 bytes long. A search reads only the blocks whose filter has everything that
 // the query contains. The filters take 32 bytes per namespace, and are no part of the replicated state: a node builds
-// them for its first search, and each later search rebuilds the blocks that have changed since.
+// them for its first search, and each later search rebuilds the blocks that have changed since. An index in the state
+// machine would cost memory on every node, also when nobody searches.
+//
+// A search for labels that are each common, but rare together, still reads most blocks.
 package nameindex
 
 import (
