@@ -73,12 +73,12 @@ func renderRunbook() string {
 
 // renderSection returns the paragraphs of a row's section.
 func renderSection(row Trouble) (blocks []string) {
-	anchors := ""
+	var anchors strings.Builder
 	for _, a := range row.Alerts {
-		anchors += fmt.Sprintf("<a id=%q></a>", anchorOf(a))
+		fmt.Fprintf(&anchors, "<a id=%q></a>", anchorOf(a))
 	}
-	if anchors != "" {
-		blocks = append(blocks, anchors)
+	if anchors.Len() > 0 {
+		blocks = append(blocks, anchors.String())
 	}
 	advice := row.Action
 	if row.Details != "" && !strings.HasPrefix(row.Details, "\n") {
