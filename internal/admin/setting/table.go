@@ -94,9 +94,9 @@ var table = []Setting{
 	},
 	{
 		Name: "shards", Field: "Shards", Kind: Shards, Format: feature.Shards.Format(), Tenant: true,
-		CreateHelp: "number of shards, up to 256, which are spread over the groups unless --group is given; with more than one,\nmost commands need their keys in one hash slot (default: 1)",
+		CreateHelp: "number of shards, up to 256, which are spread over the groups unless --group is given; with more than one,\nmost commands with several keys need them in one hash slot (default: 1)",
 		Sample:     "1           # up to 256; must match an existing namespace, which only ns reshard changes",
-		Title:      "Shards", FormHelp: "Up to 256, for a namespace that outgrows one group. With more than one, most commands need their keys in one hash slot. Leave it empty for one.",
+		Title:      "Shards", FormHelp: "Up to 256, for a namespace that outgrows one group. With more than one, search is unavailable, and most commands with several keys need them in one hash slot. Shards can't be merged later. Leave it empty for one.",
 	},
 }
 

@@ -88,6 +88,9 @@ func Group(use, short string, commands ...*cobra.Command) *cobra.Command {
 
 // commandHints has advice for commands that users of other systems expect, but Atoll doesn't have.
 var commandHints = map[string]string{
+	"atoll ns flush":      "send FLUSHALL with a token of the namespace, or with atoll cli --namespace NAME --write",
+	"atoll balance":       "see atoll cluster balance",
+	"atoll group balance": "see atoll cluster balance",
 	"atoll meta add":      "a metadata node joins by itself when it starts: see --join in atoll meta --help, and atoll node invite",
 	"atoll meta snapshot": "see atoll meta backup",
 	"atoll tls init":      "the cluster's first metadata node creates the certificate authority when it starts",

@@ -7,6 +7,7 @@ import "github.com/atolldb/atoll/cmd/atoll/internal/help"
 func briefs() map[string]help.Brief {
 	return map[string]help.Brief{
 		"atoll":  {Commands: "server data meta ns token top status console node group upgrade login cli backup import export"},
+		"data":   {Flags: "group"},
 		"server": {Paragraphs: 1},
 
 		"ns":          {Commands: "create list show update apply suspend resume delete restore undelete unflush move"},
@@ -16,7 +17,7 @@ func briefs() map[string]help.Brief {
 		"ns clone":    {Flags: "only"},
 		"ns restore":  {Paragraphs: 3, Flags: "at into only yes"},
 		"ns undelete": {Flags: "as"},
-		"ns move":     {Paragraphs: 1, Flags: "cancel dry-run rate to"},
+		"ns move":     {Paragraphs: 1, Flags: "cancel dry-run force rate to"},
 		"ns reshard":  {Paragraphs: 2, Flags: "cancel dry-run rate shards yes"},
 
 		"token":        {Commands: "create list rotate revoke"},
@@ -25,7 +26,6 @@ func briefs() map[string]help.Brief {
 		"cli":          {Paragraphs: 1, Flags: "namespace write"},
 
 		"node":            {Commands: "list show invite drain remove"},
-		"group":           {Commands: "list status set-primary update create"},
 		"group evacuate":  {Paragraphs: 1, Flags: "dry-run rate undo"},
 		"cluster balance": {Paragraphs: 2, Flags: "dry-run moves-max rate"},
 		"meta":            {Commands: "list remove backup"},

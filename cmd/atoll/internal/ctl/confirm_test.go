@@ -56,6 +56,20 @@ func TestLossIsConfirmed(t *testing.T) {
 	}
 }
 
+func TestRestorePromptSaysWhatIsReplaced(t *testing.T) {
+	for line, want := range map[string]string{
+		"ns restore acme --at 15m":               `Replace the data of "acme"`,
+		"ns restore acme --at 15m --only user:*": `Overwrite the keys of "acme" that match "user:*"`,
+	} {
+		var out, errs bytes.Buffer
+		environ := []string{"ATOLL_ADMIN_ADDR=" + newAPI(t, answer(200, `{}`)).url, "ATOLL_TOKEN=admin-token"}
+		code := run(t.Context(), strings.Fields(line), environ, typed(t, "no"), &out, &errs)
+		if code == 0 || !strings.Contains(errs.String(), want) {
+			t.Errorf("%s: exit code %d, stderr %q, want %q", line, code, &errs, want)
+		}
+	}
+}
+
 // Without a node argument, the metadata service chooses the target. There is no confirmation prompt.
 func TestChoiceOfNewPrimary(t *testing.T) {
 	const list = `{"nodes":[{"id":"a","group":1,"role":"primary","live":true},{"id":"b","group":1,"role":"replica","live":true}]}`

@@ -111,7 +111,8 @@ func (b *bundler) writeTo(ctx context.Context, w io.Writer) (err error) {
 		}
 		if err != nil {
 			fmt.Fprintf(&missing, "%s: %v\n", part.name, err)
-			lacks[missingReason(err)] = append(lacks[missingReason(err)], part.name)
+			reason := missingReason(part.name, err)
+			lacks[reason] = append(lacks[reason], part.name)
 		}
 		if err := addFile(archive, part.name, data); err != nil {
 			return err
@@ -126,11 +127,18 @@ func (b *bundler) writeTo(ctx context.Context, w io.Writer) (err error) {
 
 // missingReason explains why a part is missing, with advice. Parts that fail for the same cause get the same text, so
 // that they can be grouped.
-func missingReason(err error) string {
-	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
-		return op.Error() + "; only metadata nodes serve the admin API: set --admin-addr (" + config.EnvName("admin-addr") + ") to the address of one"
+func missingReason(part string, err error) string {
+	op, ok := errors.AsType[*net.OpError](err)
+	if !ok || op.Op != "dial" {
+		return err.Error()
 	}
-	return err.Error()
+	switch {
+	case strings.HasPrefix(part, "api/"):
+		return op.Error() + "; only metadata nodes serve the admin API: set --admin-addr (" + config.EnvName("admin-addr") + ") to the address of one"
+	case part == "info.txt":
+		return op.Error() + "; only data nodes answer INFO: set --resp-addr (" + config.EnvName("resp-addr") + ") to the address of one"
+	}
+	return op.Error()
 }
 
 // showLogsCommand returns the command that prints the log of this machine's node.

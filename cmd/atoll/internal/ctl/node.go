@@ -170,6 +170,6 @@ func nodeRemove(p *cli.Program) *cobra.Command {
 		t := cli.Row([]string{"REMOVED", "REVISION"}, args[0], out.Revision)
 		return a.print(out, t)
 	})
-	c.Long = c.Short + ".\nWrites, changes and purges no longer wait for it. The primary can't be removed: drain it first."
+	c.Long = c.Short + ".\nWrites, changes and purges no longer wait for it. Drain a primary first, unless it is its group's last node."
 	return c
 }

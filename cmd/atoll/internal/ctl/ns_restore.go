@@ -37,7 +37,8 @@ const restoreHelp = `.
 NAME means the namespace that had this name at that time or, if none had it, the one that has it now.
 
 Without --into, the data of all databases is replaced, atomically in each shard. The current data is retained as after a
-FLUSHALL, so ns unflush can undo the restore. Tokens, limits and functions are not changed.
+FLUSHALL, so ns unflush can undo the restore. Tokens, limits and functions are not changed. With --only, just the matching
+keys are overwritten, and ns unflush doesn't undo that.
 
 With --into, a new namespace gets the settings and functions of NAME, and its own token. It is created with the shards
 and in the groups that NAME had at that time.
@@ -90,10 +91,13 @@ func nsRestore(p *cli.Program) *cobra.Command {
 		if at, err = units.ParseTime(when, now); err != nil {
 			return fmt.Errorf("--at %w", err)
 		}
-		if ask {
-			return p.Confirm(in, fmt.Sprintf("Replace the data of %q with its data as of %s?", args[0], units.FormatTime(at)))
+		if !ask {
+			return nil
 		}
-		return nil
+		if flags.only != "" {
+			return p.Confirm(in, fmt.Sprintf("Overwrite the keys of %q that match %q with their values as of %s?", args[0], flags.only, units.FormatTime(at)))
+		}
+		return p.Confirm(in, fmt.Sprintf("Replace the data of %q with its data as of %s?", args[0], units.FormatTime(at)))
 	}
 	return c
 }
