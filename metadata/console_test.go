@@ -76,7 +76,7 @@ func TestConsoleWithoutLeader(t *testing.T) {
 				tab.Get("/namespaces").Want(http.StatusServiceUnavailable, message) // The user is not signed out.
 			})
 		})
-		failed := form.Submit("name", "acme", "labels", "env=prod").Want(http.StatusServiceUnavailable, message)
+		failed := form.Submit("name", "acme", "limits.keys.hard", "5k").Want(http.StatusServiceUnavailable, message)
 		reading.Wait()
 
 		second.start()

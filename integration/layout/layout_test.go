@@ -159,7 +159,7 @@ func TestRulesCanFail(t *testing.T) {
 		{"pages", "README.md", strings.Repeat("\n", readmeLinesMax), ""},
 		{"pages", indexPage, strings.Repeat("a\n", manualWordsMax), ""},
 		{"pages", indexPage, strings.Repeat("a\n", manualWordsMax+1), "the manual has"},
-		{"pages", "docs/reference/a.md", strings.Repeat("a\n", referenceWordsMax+1), "the reference has"},
+		{"pages", "docs/reference/more/a.md", strings.Repeat("a\n", referenceWordsMax+1), "the reference has"},
 		{"pages", "rpc/DESIGN.md", strings.Repeat("a\n", markdownWordsMax), ""},
 		{"pages", "rpc/DESIGN.md", strings.Repeat("a\n", markdownWordsMax+1), "all Markdown has"},
 		{"pages", "docs/reference/a.md", "", "doesn't link to docs/reference/a.md"},
