@@ -83,7 +83,7 @@ func TestConsoleWithoutLeader(t *testing.T) {
 		first.until("a leader", func() bool { _, err := api.Cluster(t.Context()); return err == nil })
 		b.Get("/namespaces/acme").Want(http.StatusNotFound)
 		failed.Submit().Want(http.StatusOK, "Namespace created")
-		if n, err := api.Namespace(t.Context(), "acme"); err != nil || n.Labels["env"] != "prod" {
+		if n, err := api.Namespace(t.Context(), "acme"); err != nil || n.Limits["keys"].Hard != 5000 {
 			t.Errorf("the form has lost its values: %+v, %v", n, err)
 		}
 	})

@@ -82,7 +82,7 @@ func TestLimitOfBytes(t *testing.T) {
 	if n := b.Node.Data.Usage(commandtest.AID).Bytes; n > 10_000 {
 		t.Errorf("%d bytes are there", n)
 	}
-	exectest.Expect(t, b, s, "APPEND key1 "+value, "-LIMIT bytes: the namespace has reached its limit on stored bytes", "HSET h f "+value, "-LIMIT bytes:", "DEL key1", ":1", "APPEND key2 "+value[:500], ":1500")
+	exectest.Expect(t, b, s, "APPEND key1 "+value, "-LIMIT bytes:", "HSET h f "+value, "-LIMIT bytes:", "DEL key1", ":1", "APPEND key2 "+value[:500], ":1500")
 }
 
 // Bytes that a command generates, and that the client didn't send, count for the later commands of the same batch.

@@ -23,7 +23,7 @@ const (
 	ErrNotInteger = Error("ERR value is not an integer or out of range")
 	ErrDBIndex    = Error("ERR DB index is out of range")
 	ErrPattern    = Error("LIMIT pattern: it takes too long to match; make it shorter")
-	ErrLimitBytes = Error("LIMIT bytes: the namespace has reached its limit on stored bytes, nothing was written; delete keys or have the limit raised")
+	ErrLimitBytes = Error("LIMIT bytes: the namespace may hold no more, nothing was written; delete some or have the limit raised")
 	ErrLimitValue = Error("LIMIT value bytes: an argument, or the string that would come of it, is larger than the namespace allows; nothing was written")
 	ErrInternal   = Error("ERR internal error, nothing was written")
 )
