@@ -274,11 +274,13 @@ func (r *reader) do(s step) {
 		r.serve(command, m[1])
 		return
 	}
+	// A page that shows nothing of the output says that the command succeeds.
+	showsOutput := s.output != "" && strings.TrimSpace(s.output) != "..."
 	deadline := time.Now().Add(cluster.ReadyWait)
 	for pause := retryPauseMin; ; pause = min(2*pause, retryPauseMax) {
 		out, err := r.shell(command)
 		switch {
-		case s.output == "" && err == nil, s.output != "" && sameOutput(out, s.output):
+		case !showsOutput && err == nil, showsOutput && sameOutput(out, s.output):
 			r.learn(s.output, out)
 			return
 		case err == nil && !onlyReads.MatchString(command) || time.Now().After(deadline):
