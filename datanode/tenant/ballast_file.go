@@ -33,8 +33,8 @@ func (s *Views) ReserveDiskSpace() { s.ReserveDiskSpaceFor(0) }
 // ReserveDiskSpaceFor is like ReserveDiskSpace, and adds the space that a store of the given size needs to open. Call it
 // periodically, so that the file grows again when the disk has room.
 func (s *Views) ReserveDiskSpaceFor(storeBytes uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.diskMu.Lock()
+	defer s.diskMu.Unlock()
 	s.storeReserve = int64(min(storeBytes/reserveDataShare, reserveDataMax))
 	s.reserved = s.ballastFileBytes()
 	half := int64(math.MaxInt64)

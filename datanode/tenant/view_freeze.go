@@ -7,8 +7,8 @@ var errFrozen = errors.New("this node accepts no more updates of its metadata hi
 // Freeze makes Install refuse the lineages that began at or before a revision. It waits for an install in progress. 0 lifts the
 // restriction. The setting is not stored.
 func (s *Views) Freeze(beganRevision uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.diskMu.Lock()
+	defer s.diskMu.Unlock()
 	s.frozen.Store(beganRevision)
 }
 

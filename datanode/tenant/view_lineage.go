@@ -50,10 +50,10 @@ func (v *View) checkBranch(c *Change) error {
 	return nil
 }
 
-// GuardHistory makes Install fail if check refuses a view of another lineage. check runs with the lock of s held.
+// GuardHistory makes Install fail if check refuses a view of another lineage. check runs inside Install.
 func (s *Views) GuardHistory(check func(old, next *View) error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.diskMu.Lock()
+	defer s.diskMu.Unlock()
 	s.lineageGuard = check
 }
 

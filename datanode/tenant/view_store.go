@@ -28,7 +28,7 @@ type Views struct {
 	dir string
 
 	// state has the current view, together with the channel that announces its successor, so that one load gives a
-	// matching pair. Readers take no lock. Install replaces it under mu, and only after the view is fsynced: the node
+	// matching pair. Readers take no lock. Install replaces it under both locks, and only after the view is fsynced: the node
 	// reports the revision that it finds here, and a crash must not take it back to an earlier one.
 	state atomic.Pointer[viewState]
 	heard atomic.Int64 // The clock's reading at the last message from a metadata node, or at open.
@@ -40,12 +40,13 @@ type Views struct {
 	// only this view explains. See keepAbandoned and ForData.
 	abandoned atomic.Pointer[View]
 	// frozen is the argument of Freeze, or 0. Install refuses every view whose lineage began at or before this
-	// revision. It is written under mu, so no such install is in progress once Freeze has returned.
+	// revision. It is written under diskMu, so no such install is in progress once Freeze has returned.
 	frozen atomic.Uint64
 
-	// mu guards the remaining fields, and serializes installs, which come both from the Watcher and from the primary's
-	// stream. It is held during disk writes.
-	mu        sync.Mutex
+	// diskMu guards the fields up to mu, and serializes installs, which come both from the Watcher and from the primary's
+	// stream. It is held during disk I/O, so only methods that write may take it. In particular, the Watcher must wait for a hung
+	// disk nowhere but in Install, where Installing reports it.
+	diskMu    sync.Mutex
 	log       vfs.File // view.log, open for appending. It is nil until the first view.
 	logBytes  int64    // The size of view.log.
 	baseBytes int64    // The size of view.base.
@@ -56,6 +57,11 @@ type Views struct {
 	reserveMax   int64 // The limit on that size: half of the most space that it and the disk have had free together.
 	storeReserve int64 // The part of the file that is meant for the store.
 
+	buf          []byte                      // Scratch space for a record of view.log.
+	lineageGuard func(old, next *View) error // See GuardHistory. May be nil.
+
+	// mu guards the remaining fields. It is taken after diskMu, and is never held during disk I/O.
+	mu sync.Mutex
 	// ring has the most recent deltas, oldest first. They have no gaps, and end at the current view, so any suffix
 	// brings an older view up to date. A full view empties it, because it doesn't say what has changed.
 	ring      []*Change
@@ -63,9 +69,7 @@ type Views struct {
 	past      pastViews
 	// broken is the error of a failed write, or is set by Close. After a failed write the files' content is unknown, so
 	// every later Install returns this error, and the process must exit. The current view stays readable.
-	broken       error
-	buf          []byte                      // Scratch space for a record of view.log.
-	lineageGuard func(old, next *View) error // See GuardHistory. May be nil.
+	broken error
 }
 
 type viewState struct {
@@ -112,9 +116,9 @@ func OpenViewsOn(m machine.Machine, fsys vfs.FS, dir string) (*Views, error) {
 
 // Close closes the files. The current view stays readable.
 func (s *Views) Close() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.broken = fmt.Errorf("apply a metadata update: %w", context.Canceled)
+	s.diskMu.Lock()
+	defer s.diskMu.Unlock()
+	s.refuseInstalls(fmt.Errorf("apply a metadata update: %w", context.Canceled))
 	if s.log == nil {
 		return nil
 	}
@@ -179,10 +183,10 @@ func (s *Views) Wait(ctx context.Context, revision uint64) (*View, error) {
 func (s *Views) Install(changes ...*Change) (*View, error) {
 	s.installs.Add(1)
 	defer s.installs.Add(-1)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.broken != nil {
-		return nil, s.broken
+	s.diskMu.Lock()
+	defer s.diskMu.Unlock()
+	if err := s.DiskError(); err != nil {
+		return nil, err
 	}
 	old := s.state.Load()
 	view := old.view
@@ -218,17 +222,32 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 		err = s.persist(view, true, fresh)
 	}
 	if err != nil {
-		s.broken = fmt.Errorf("apply metadata revision %d: %w", view.revision, err)
-		return nil, s.broken
+		err = fmt.Errorf("apply metadata revision %d: %w", view.revision, err)
+		s.refuseInstalls(err)
+		return nil, err
 	}
-	s.retainRecentDeltas(old.view, fresh)
-	s.past.record(view, fresh, time.Now().UnixMilli())
-	s.state.Store(&viewState{view: view, changed: make(chan struct{})})
-	close(old.changed)
+	s.publish(old, view, fresh)
 	if s.reserves {
 		s.growBallastFile()
 	}
 	return view, nil
+}
+
+// publish makes a stored view the current one. The changes lead from the old state to it.
+func (s *Views) publish(old *viewState, view *View, changes []*Change) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.retainRecentDeltas(old.view, changes)
+	s.past.record(view, changes, time.Now().UnixMilli())
+	s.state.Store(&viewState{view: view, changed: make(chan struct{})})
+	close(old.changed)
+}
+
+// refuseInstalls makes every later Install return err.
+func (s *Views) refuseInstalls(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.broken = err
 }
 
 // Installing reports whether a change is waiting to be stored. It doesn't block.

@@ -95,7 +95,7 @@ func TestWritesResume(t *testing.T) {
 // TestStalledNodeStopsServing: a node that can't store a revocation must not keep its sessions.
 func TestStalledNodeStopsServing(t *testing.T) {
 	for i, name := range []string{"primary", "replica"} {
-		runScenario(t, name, separateNodes, i == 0, func(s *scenario) {
+		runScenario(t, name, separateNodes, true, func(s *scenario) {
 			victim := s.data[i]
 			client, err := cluster.DialRaw(victim.RESPAddr)
 			cluster.Must(s.t, err)
