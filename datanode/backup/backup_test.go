@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/internal/testkit/awstest"
 	"github.com/atolldb/atoll/internal/testkit/maintest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
@@ -28,7 +29,10 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 )
 
-func TestMain(m *testing.M) { maintest.Run(m) }
+func TestMain(m *testing.M) {
+	awstest.ClearEnvironment()
+	maintest.Run(m)
+}
 
 func must(tb testing.TB, err error) {
 	tb.Helper()

@@ -3,12 +3,14 @@ package backup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/internal/access/awsrole"
 	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/rpc/place"
 	"github.com/minio/minio-go/v7"
@@ -25,10 +27,12 @@ const (
 type bucket struct {
 	client *minio.Client
 	name   string
-	prefix string // empty, or with a slash at the end
+	prefix string          // empty, or with a slash at the end
+	role   *awsrole.Source // nil with static keys
 }
 
-func openS3(m machine.Machine, p place.Place, c Credentials) (Storage, error) {
+// openS3 signs requests with the role's credentials, or with the static keys if role is nil.
+func openS3(m machine.Machine, p place.Place, keys Credentials, role *awsrole.Source) (Storage, error) {
 	transport, err := minio.DefaultTransport(p.TLS)
 	if err != nil {
 		return nil, fmt.Errorf("create the S3 client for %s: %w", p.Host, err)
@@ -37,15 +41,20 @@ func openS3(m machine.Machine, p place.Place, c Credentials) (Storage, error) {
 		transport.DialContext = m.Dial
 		transport.Proxy = nil
 	}
+	// There is no chain of providers, which would query the cloud's metadata service without being told to.
+	creds := credentials.NewStaticV4(keys.AccessKey, keys.SecretKey, "")
+	if role != nil {
+		creds = credentials.New(role)
+	}
 	client, err := minio.New(p.Host, &minio.Options{
-		// Use only static credentials. A provider chain would query the cloud's instance metadata service.
-		Creds:  credentials.NewStaticV4(c.AccessKey, c.SecretKey, ""),
-		Secure: p.TLS, Region: regionOf(p), Transport: transport, MaxRetries: 1, // Repo does the retries.
+		Creds: creds, Secure: p.TLS, Region: regionOf(p), Transport: transport, MaxRetries: 1, // Repo does the retries.
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", place.ErrInvalid, err)
 	}
-	return &bucket{client, p.Bucket, p.Prefix}, nil
+	// By default minio-go replaces an AWS host by its dual-stack name, which the private DNS of a VPC endpoint may not cover.
+	client.SetS3EnableDualstack(strings.Contains(p.Host, "dualstack."))
+	return &bucket{client: client, name: p.Bucket, prefix: p.Prefix, role: role}, nil
 }
 
 // regionOf returns the region that requests are signed for. For an AWS host, minio-go also derives the endpoint from it.
@@ -124,14 +133,27 @@ func (b *bucket) cleanUploads(ctx context.Context, before time.Time, own func(st
 	return nil
 }
 
-// addAdvice adds advice to the errors that only an operator can fix.
+// addAdvice adds advice to the errors that only an operator can fix. If the server has refused a role's credentials, it also
+// discards them, so that the next request gets new ones.
 func (b *bucket) addAdvice(err error) error {
 	if err == nil {
 		return nil
 	}
+	if failure, ok := errors.AsType[*awsrole.Error](err); ok && !failure.Transient {
+		return permanentError{fmt.Errorf("bucket %s: %w", b.name, err)}
+	}
 	switch minio.ToErrorResponse(err).Code {
 	case minio.AccessDenied, "InvalidAccessKeyId", "SignatureDoesNotMatch":
-		return permanentError{fmt.Errorf("bucket %s: %w: check backup-access-key and backup-secret-key in the configuration of this node", b.name, err)}
+		if b.role == nil {
+			return permanentError{fmt.Errorf("bucket %s: %w: check backup-access-key and backup-secret-key, or backup-credentials, in the configuration of this node", b.name, err)}
+		}
+		b.role.Discard()
+		return permanentError{fmt.Errorf("bucket %s: %w: check the permissions of this node's %s role", b.name, err, b.role.Kind())}
+	case "ExpiredToken", "InvalidToken", "TokenRefreshRequired":
+		if b.role != nil {
+			b.role.Discard()
+			return fmt.Errorf("bucket %s: %w: check the source of this node's %s role, and this machine's clock", b.name, err, b.role.Kind())
+		}
 	case "AuthorizationHeaderMalformed", "PermanentRedirect":
 		return permanentError{fmt.Errorf("bucket %s: %w: add the bucket's region to the destination, as in ?region=eu-central-1", b.name, err)}
 	case minio.NoSuchBucket:

@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/atolldb/atoll/internal/access/awsrole"
 	"github.com/atolldb/atoll/internal/host/machine"
 	"github.com/atolldb/atoll/rpc/place"
 )
@@ -59,6 +60,15 @@ func Open(text string, c Credentials) (Storage, error) {
 
 // OpenOn is Open on the machine m.
 func OpenOn(m machine.Machine, text string, c Credentials) (Storage, error) {
+	return openStorage(m, text, c, nil)
+}
+
+// OpenWithRole is like OpenOn, but signs the requests to a bucket with the temporary credentials of a role.
+func OpenWithRole(m machine.Machine, text string, role *awsrole.Source) (Storage, error) {
+	return openStorage(m, text, Credentials{}, role)
+}
+
+func openStorage(m machine.Machine, text string, keys Credentials, role *awsrole.Source) (Storage, error) {
 	p, err := place.Parse(text)
 	if err != nil {
 		return nil, err
@@ -66,5 +76,5 @@ func OpenOn(m machine.Machine, text string, c Credentials) (Storage, error) {
 	if p.Dir != "" {
 		return &directory{m, p.Dir}, nil
 	}
-	return openS3(m, p, c)
+	return openS3(m, p, keys, role)
 }

@@ -364,11 +364,18 @@ func openRepo(c Config, destination string, group uint32) (*backup.Repo, error) 
 	if err != nil {
 		return nil, err
 	}
-	storage, err := backup.OpenOn(c.Machine, destination, backup.Credentials{AccessKey: c.AccessKey, SecretKey: c.SecretKey})
+	storage, err := openStorage(c, destination)
 	if err != nil {
 		return nil, err
 	}
 	return &backup.Repo{
 		Machine: c.Machine, Storage: backup.ForGroup(storage, group), Key: key, Rate: c.RateBytes, Pause: backup.Pause, Stall: backup.Stall, Now: time.Now,
 	}, nil
+}
+
+func openStorage(c Config, destination string) (backup.Storage, error) {
+	if c.Role != nil {
+		return backup.OpenWithRole(c.Machine, destination, c.Role)
+	}
+	return backup.OpenOn(c.Machine, destination, backup.Credentials{AccessKey: c.AccessKey, SecretKey: c.SecretKey})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/access/awsrole"
 	"github.com/atolldb/atoll/internal/base/retry"
 	"github.com/atolldb/atoll/internal/cluster/metakey"
 	"github.com/atolldb/atoll/internal/cluster/retention"
@@ -41,6 +42,9 @@ type Config struct {
 
 	// Machine is the computer that makes or downloads the backups. A data node sets it to its own.
 	Machine machine.Machine
+
+	// Role, if not nil, supplies the credentials in place of AccessKey and SecretKey.
+	Role *awsrole.Source
 }
 
 // Scheduler makes, verifies and prunes its group's backups while the metadata leader assigns that work to this node.

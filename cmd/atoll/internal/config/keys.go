@@ -128,6 +128,7 @@ var table = []Key{
 	{Name: "saves-kept", Topic: TopicBackup, Kind: kindInt, Default: "2", Min: "1", max: "1000", Help: "number of saves that a data node retains; the oldest is deleted when a new one is complete; a save pins the disk space of sstables that were compacted since"},
 	{Name: "auto-saves-every", Topic: TopicBackup, Kind: kindDuration, Default: "6h", Min: "0s", max: "8760h", Help: "interval between a data node's scheduled saves, which are skipped if nothing was written; they are stored in <data-dir>/data/autosaves with the log since the oldest, and are deleted when they use more than a tenth of the disk on top of the live data, or when free space falls below a twentieth of the disk or three times disk-reserve; 0s disables them and deletes existing ones"},
 	{Name: "auto-saves-kept", Topic: TopicBackup, Kind: kindInt, Default: "4", Min: "1", max: "1000", Help: "number of scheduled saves that a data node retains, in addition to saves-kept"},
+	{Name: "backup-credentials", Topic: TopicBackup, Kind: kindEnum, Default: "keys", Choices: []string{"keys", "web-identity", "container", "instance"}, Help: "source of S3 credentials: backup-access-key, or an AWS role"},
 	{Name: "backup-access-key", Topic: TopicBackup, Kind: kindText, Help: "access key for the S3-compatible storage given to atoll backup schedule; set it on every data node"},
 	{Name: "backup-secret-key", Topic: TopicBackup, Kind: kindText, secret: true, Help: "secret key for backup-access-key; prefer the environment variable or a file, since other users can see command lines"},
 	{Name: "backup-secret-key-file", Topic: TopicBackup, Kind: kindText, Help: "file that contains backup-secret-key; used if that is not set"},
@@ -188,7 +189,7 @@ func DataKeys(more ...string) []string {
 		"metrics-namespaces", "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-tls-key", "resp-tls-client-ca", "resp-tls-clients", "resp-socket", "resp-socket-mode", "advertise-resp-addr", "advertise-resp-tls-addr",
 		"sentinel-addr", "sentinel-names", "sentinel-token", "balancer-addr", "balancer-tls-addr", "trusted-proxies",
 		"group", "discard-data", "begin-empty", "replica-writes", MemoryKey, "direct-reads", "block-cache", "row-cache", "write-buffer", "log-segment", "log-retain", "log-retain-age",
-		"disk-reserve", "flush-grace", "sync-rate", "compare-rate", "saves-kept", "auto-saves-every", "auto-saves-kept", "backup-access-key", "backup-secret-key", "backup-secret-key-file", "backup-key", "backup-key-file", "backup-rate", "backup-log-every",
+		"disk-reserve", "flush-grace", "sync-rate", "compare-rate", "saves-kept", "auto-saves-every", "auto-saves-kept", "backup-credentials", "backup-access-key", "backup-secret-key", "backup-secret-key-file", "backup-key", "backup-key-file", "backup-rate", "backup-log-every",
 		"packed-hash-members", "packed-hash-size", "packed-list-members", "packed-list-size", "packed-set-members", "packed-set-size",
 		"packed-zset-members", "packed-zset-size", "io-threads", "loop-budget", "max-clients", "bulk-max", "output-max", "client-memory", "memory-limit", "script-time", "idle-timeout", "auth-timeout", "view-stale-max", "drain-wait", "secret-bytes-min",
 	}, more...)...)

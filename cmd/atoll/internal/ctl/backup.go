@@ -56,7 +56,7 @@ const backupScheduleHelp = `.
 PLACE is the backup destination: an absolute path that every data node can reach, such as a mounted volume, or
 s3://HOST[:PORT]/BUCKET[/PREFIX] for S3-compatible storage. Use s3+http:// for a server without TLS, and add
 ?region=NAME if the storage needs a region. The storage credentials and the encryption key are configured on each data
-node: backup-access-key, backup-secret-key and backup-key.
+node: backup-access-key and backup-secret-key, or backup-credentials for an AWS role, and backup-key.
 
 Every live data node tests the destination first. It is rejected if a node can't write to it, if the nodes don't see
 the same directory or have different backup keys, or if it belongs to another cluster.

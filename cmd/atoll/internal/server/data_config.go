@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/internal/access/awsrole"
 	"github.com/atolldb/atoll/rpc"
 )
 
@@ -110,8 +111,25 @@ func (n *node) configureTLSFiles(conf *datanode.Config) error {
 // they are set directly.
 func backupConfig(c *config.Config) (b datanode.BackupConfig, err error) {
 	b = datanode.BackupConfig{Machine: c.Machine, AccessKey: c.Text("backup-access-key"), RateBytes: c.Int("backup-rate")}
+	if b.Role, err = backupRole(c); err != nil {
+		return b, err
+	}
 	if b.SecretKey, err = c.Secret("backup-secret-key"); err == nil {
 		b.Key, err = c.Secret("backup-key")
 	}
 	return b, err
+}
+
+// backupRole returns the source of a role's credentials, or nil if backups use static keys.
+func backupRole(c *config.Config) (*awsrole.Source, error) {
+	kind := c.Text("backup-credentials")
+	if kind == "keys" {
+		return nil, nil
+	}
+	for _, key := range []string{"backup-access-key", "backup-secret-key", "backup-secret-key-file"} {
+		if c.Text(key) != "" {
+			return nil, config.KeyError(key, fmt.Errorf("it must not be set while backup-credentials is %s", kind))
+		}
+	}
+	return awsrole.New(awsrole.Kind(kind), c.Machine, c.Getenv), nil
 }

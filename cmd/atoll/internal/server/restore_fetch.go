@@ -17,7 +17,7 @@ import (
 
 // storageKeys returns the configuration keys needed to read a backup destination, followed by more.
 func storageKeys(more ...string) []string {
-	return append([]string{config.FileKey, "output", "backup-access-key", "backup-secret-key", "backup-secret-key-file", "backup-key", "backup-key-file", "backup-rate"}, more...)
+	return append([]string{config.FileKey, "output", "backup-credentials", "backup-access-key", "backup-secret-key", "backup-secret-key-file", "backup-key", "backup-key-file", "backup-rate"}, more...)
 }
 
 const atHelp = "point in time to restore, such as 2026-12-22T09:30:00Z or '10 minutes ago' (default: the end of the archived log)"
