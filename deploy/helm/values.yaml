@@ -128,6 +128,8 @@ signIn:
 
 backup:
   s3Secret: "" # a Secret with the keys access-key and secret-key
+  credentials: keys # or an AWS role, without s3Secret: web-identity (IRSA), container (EKS Pod Identity) or instance
+  serviceAccount: "" # an existing ServiceAccount for the data nodes; EKS mounts the token of its role
   keySecret: "" # a Secret with the key backup-key, from `atoll backup key`; turns on encryption
   existingClaim: "" # a ReadWriteMany claim, which every data node mounts at /var/backups; fsGroup may not apply to it: see docs/reference/deployment.md#the-helm-chart
   # Flags of `atoll backup schedule`, which a hook runs: to, every, keep, keep-daily, keep-weekly.

@@ -277,6 +277,35 @@ func TestManualValues(t *testing.T) {
 	}
 }
 
+// Only the pods that make backups get the role.
+func TestBackupRole(t *testing.T) {
+	t.Parallel()
+	const role = "backup: {credentials: web-identity, serviceAccount: '123'}"
+	for _, tt := range []struct {
+		values []string
+		want   string
+	}{
+		{nil, "/"},
+		{[]string{"backup: {credentials: null, serviceAccount: null}"}, "/"}, // as after helm upgrade --reuse-values
+		{[]string{"backup: {credentials: instance}"}, "instance/"},
+		{[]string{role}, "web-identity/123"},
+		{[]string{role, "mode: single"}, "web-identity/123"},
+	} {
+		o := append(render(t, "atoll", append(tt.values, "backup: {schedule: {to: 's3://s3.example/b'}}")...), userObjects()...)
+		for _, pod := range append(o.nodePods(), podOfJob(named[*batchv1.Job](t, o, "atoll-backups"))) {
+			checkPod(t, o, pod)
+			args, env := o.command(t, pod)
+			want := "/"
+			if args[0] == "data" || args[0] == "server" {
+				want = tt.want
+			}
+			if got := env["ATOLL_BACKUP_CREDENTIALS"] + "/" + pod.Spec.ServiceAccountName; got != want {
+				t.Errorf("%q: %s has the credentials and account %q, want %q", tt.values, pod.Name, got, want)
+			}
+		}
+	}
+}
+
 func TestClientURL(t *testing.T) {
 	t.Parallel()
 	for values, want := range map[string]string{
@@ -329,6 +358,8 @@ func TestMistakesAreRejected(t *testing.T) {
 		`backup: {schedule: {every: 1h}}`:              "missing property 'to'",
 		`backup: {schedule: {to: /data/backups}}`:      "/backup/schedule/to",
 		`backup: {schedule: {to: /var/backups}}`:       "backup.existingClaim must be set",
+		`backup: {credentials: role}`:                  "/backup/credentials",
+		`backup: {credentials: instance, s3Secret: a}`: "backup.s3Secret must not be set",
 		`tenants: [{name: 123}]`:                       "/tenants/0/name",
 		`tenants: [{name: a}, {name: a}]`:              "name a is used twice",
 		`tenants: [{name: a, limits: {bytes: 512MB}}]`: "/tenants/0/limits/bytes",

@@ -101,6 +101,13 @@
 - {name: ATOLL_RESP_ADDR, value: ":6379"}
 - {name: ATOLL_BALANCER_ADDR, value: ":6378"}
 {{- end }}
+{{- $credentials := $values.backup.credentials | default "keys" }}
+{{- if ne $credentials "keys" }}
+{{- if $values.backup.s3Secret }}
+{{- fail (printf "backup.s3Secret must not be set while backup.credentials is %s" $credentials) }}
+{{- end }}
+- {name: ATOLL_BACKUP_CREDENTIALS, value: {{ $credentials }}}
+{{- end }}
 {{- with $values.backup.s3Secret }}
 - name: ATOLL_BACKUP_ACCESS_KEY
   valueFrom: {secretKeyRef: {name: {{ quote . }}, key: access-key}}

@@ -37,6 +37,10 @@ spec:
       annotations: {{- merge (dict "atoll/config" $config) .set.podAnnotations | toYaml | nindent 8 }}
     spec:
       {{- include "atoll.pod" . | nindent 6 }}
+      {{- /* The role's token is a volume that EKS adds to the pod. The token for the Kubernetes API stays unmounted. */}}
+      {{- if and (ne .role "meta") $values.backup.serviceAccount }}
+      serviceAccountName: {{ quote $values.backup.serviceAccount }}
+      {{- end }}
       terminationGracePeriodSeconds: {{ add $stop.safeWaitSeconds $stop.delaySeconds $stop.drainSeconds 30 }}
       topologySpreadConstraints:
         {{- range $key, $strictness := dict "kubernetes.io/hostname" $values.spread.hosts "topology.kubernetes.io/zone" $values.spread.zones }}
