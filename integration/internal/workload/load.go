@@ -112,6 +112,13 @@ func (l *Load) startReads(t *Tenant, register string, readers []Endpoint) {
 // Close waits for the pending requests, and closes all connections. The methods that start requests must have returned.
 func (l *Load) Close() {
 	l.requests.Wait()
+	l.CloseIdle()
+}
+
+// CloseIdle closes the connections that no request is using.
+func (l *Load) CloseIdle() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	for _, pool := range l.idle {
 		for _, c := range pool {
 			c.close()

@@ -62,6 +62,48 @@ func fixedData(name string) []command {
 		})
 }
 
+// Persist removes the expiry time from the fixed data, so that the volatile eviction policies leave all checked keys alone.
+func (t *Tenant) Persist(endpoints []Endpoint, limit time.Duration) error {
+	err := Within(limit, func() error {
+		_, err := doOnce(endpoints[0], t.Token, limit, command{"SELECT", fixedDB}, command{"PERSIST", "hash"})
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("persist the fixed data of %s: %w", t.Name, err)
+	}
+	s, err := t.agreedState(endpoints, limit)
+	t.fixedDigest = s.fixedDigest
+	return err
+}
+
+// Reset deletes what the operations before the last Check have written, and forgets them. A long run calls it after each Check, so that
+// neither its data nor its history grows. The endpoints must include the primary, and no request may be pending.
+func (t *Tenant) Reset(endpoints []Endpoint, limit time.Duration) error {
+	del := command{"DEL", queueKey, takenKey, appliedKey}
+	for i := range accounts {
+		del = append(del, accountKey(i))
+	}
+	for _, o := range t.operations {
+		if o.key != "" {
+			del = append(del, o.key)
+		}
+		if o.action == setOnce || o.action == setAndWait {
+			del = append(del, oncePrefix+o.id)
+		}
+	}
+	err := Within(limit, func() error {
+		_, err := doOnce(endpoints[0], t.Token, limit, del)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("reset %s: %w", t.Name, err)
+	}
+	t.operations = nil
+	clear(t.lastRead)
+	t.checked, err = t.agreedState(endpoints, limit)
+	return err
+}
+
 // Churn flushes a database of its own, fills it again, and deletes a large collection. That writes range deletions and garbage markers,
 // which a move or a split must carry over. These keys are not in the operation history: `atoll debug verify` checks their rows and counters.
 func (t *Tenant) Churn(e Endpoint, timeout time.Duration) error {
