@@ -25,8 +25,11 @@ const (
 
 var (
 	freezeAfter = flag.Duration("simulation.freeze", 3*time.Minute, "real time after which a simulation whose clock stands still fails")
-	timeout     = flag.Duration("simulation.timeout", 30*time.Minute, "simulated time after which a simulation fails")
+	timeout     = flag.Duration("simulation.timeout", 30*time.Minute, "simulated time, from the start or the last Skip, after which a simulation fails")
 )
+
+// watchdog ends a simulation that has exceeded its timeout. It is global because a simulation has a process to itself.
+var watchdog *time.Timer
 
 // runInBubble is Run in the child process. It doesn't return.
 func runInBubble(t *testing.T, dir string, body func(*testing.T)) {
@@ -47,7 +50,7 @@ func runInBubble(t *testing.T, dir string, body func(*testing.T)) {
 	now := time.Now()
 	synctest.Test(t, func(*testing.T) {
 		time.Sleep(time.Until(now)) // A bubble begins in the year 2000, before the times of files and of global variables.
-		time.AfterFunc(*timeout, func() { abort(fmt.Sprintf("the test hasn't ended after %v of simulated time", *timeout)) })
+		watchdog = time.AfterFunc(*timeout, func() { abort(fmt.Sprintf("the test hasn't ended after %v of simulated time", *timeout)) })
 		go func() {
 			for range time.Tick(tickEvery) {
 				ticks.Add(1)

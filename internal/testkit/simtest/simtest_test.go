@@ -8,7 +8,9 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -24,6 +26,38 @@ func TestClockAdvancesDuringMutexWaits(t *testing.T) {
 			if waited := time.Since(began); waited != time.Minute {
 				t.Errorf("waited %v for a %T", waited, c.awaited)
 			}
+		}
+	})
+}
+
+func TestSkip(t *testing.T) {
+	Run(t, func(t *testing.T) {
+		const year = 365 * 24 * time.Hour
+		began := time.Now()
+		var ticks atomic.Int64
+		go func() {
+			for range time.Tick(time.Second) {
+				ticks.Add(1)
+			}
+		}()
+		firedAfter := make(chan time.Duration, 3)
+		report := func() { firedAfter <- time.Since(began) }
+		time.AfterFunc(time.Hour, report)
+		time.AfterFunc(2*year, report).Reset(time.Minute)
+		time.AfterFunc(year+time.Minute, report)
+
+		Skip(t, year)
+		synctest.Wait()
+		if passed := time.Since(began); passed != year || ticks.Load() != 1 {
+			t.Errorf("%v have passed, with %d ticks", passed, ticks.Load())
+		}
+		for _, want := range []time.Duration{year, year, year + time.Minute} {
+			if got := <-firedAfter; got != want {
+				t.Errorf("a timer fired after %v, want %v", got, want)
+			}
+		}
+		if ticks.Load() < 60 {
+			t.Errorf("%d ticks in the minute after the skip", ticks.Load())
 		}
 	})
 }
@@ -89,6 +123,10 @@ func TestFailuresAreReported(t *testing.T) {
 		{"panic", "", "broken invariant", func(*testing.T) { panic("broken invariant") }},
 		{"exit", "", `the result ""`, func(*testing.T) { os.Exit(0) }},
 		{"deadlock", "", "30m0s of simulated time", func(*testing.T) { select {} }},
+		{"deadlock after a skip", "", "30m0s of simulated time", func(t *testing.T) {
+			Skip(t, time.Hour)
+			select {}
+		}},
 		{"spin", "-simulation.freeze=100ms", "has stood still", func(*testing.T) {
 			for {
 				runtime.Gosched()
