@@ -17,10 +17,16 @@ import (
 // SelfSigned writes a self-signed certificate for 127.0.0.1, and its key.
 func SelfSigned(t *testing.T, dir string) (cert, key string) {
 	t.Helper()
+	return SelfSignedBetween(t, dir, time.Time{}, time.Now().Add(time.Hour))
+}
+
+// SelfSignedBetween is SelfSigned with a period of validity.
+func SelfSignedBetween(t *testing.T, dir string, notBefore, notAfter time.Time) (cert, key string) {
+	t.Helper()
 	own, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	Must(t, err)
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		SerialNumber: big.NewInt(1), NotBefore: notBefore, NotAfter: notAfter, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &own.PublicKey, own)

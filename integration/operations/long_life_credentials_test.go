@@ -1,0 +1,108 @@
+package operations
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// lifeCredential is a secret that must work until its expiry, and never after it.
+type lifeCredential struct {
+	name   string
+	expiry time.Time
+	works  func() bool // It fails the test if the answer is neither an acceptance nor a refusal of the secret.
+}
+
+// lifeCredentials holds the credentials that the operator made at the start.
+type lifeCredentials struct {
+	t       *testing.T
+	regions *cluster.Regions
+	list    []lifeCredential
+}
+
+func newLifeCredentials(t *testing.T, regions *cluster.Regions, began time.Time) *lifeCredentials {
+	c := &lifeCredentials{t: t, regions: regions}
+	admin := regions.Metas[0].Admin()
+	create := func(namespace string, in adminapi.CreateToken) adminapi.CreatedToken {
+		out, err := admin.CreateToken(t.Context(), namespace, in, applied())
+		cluster.Must(t, err)
+		return out.Token
+	}
+	// The hour keeps an expiry apart from the end of a step. 2^31 and 2^32 milliseconds are just under 25 and 50 days.
+	after := func(days time.Duration) time.Time { return began.Add(days*oneDay + time.Hour).Truncate(time.Second) }
+	for _, days := range []time.Duration{1, 25, 50, 365} {
+		expiry := after(days)
+		token := create(lifeNamespace, adminapi.CreateToken{ExpiresAt: &expiry})
+		c.addTenantToken(fmt.Sprintf("the tenant's token for %d days", int(days)), token.Secret, expiry)
+	}
+
+	expiry := after(180)
+	secret := create("__namespace", adminapi.CreateToken{Role: "admin", ExpiresAt: &expiry}).Secret
+	c.list = append(c.list, lifeCredential{"the admin token for 180 days", expiry, func() bool { return c.adminAccepts(secret) }})
+
+	old := create(lifeNamespace, adminapi.CreateToken{})
+	overlap := 89*oneDay + time.Hour
+	rotated, err := admin.RotateToken(t.Context(), lifeNamespace, old.ID, adminapi.RotateToken{OverlapMs: overlap.Milliseconds()}, applied())
+	cluster.Must(t, err)
+	c.addTenantToken("the rotated token", old.Secret, rotated.Token.CreatedAt.Add(overlap))
+	c.addTenantToken("the rotated token's successor", rotated.Token.Secret, began.AddDate(100, 0, 0))
+	return c
+}
+
+// addTenantToken adds a token, which each data node of both regions must judge alike.
+func (c *lifeCredentials) addTenantToken(name, secret string, expiry time.Time) {
+	nodes := slices.Concat(c.regions.East.Data(), c.regions.West.Data())
+	turn := 0
+	works := func() bool {
+		turn++ // One node at a time, because a node delays its refusals after many.
+		reply := nodes[turn%len(nodes)].Reply(secret, "PING")
+		if reply != "PONG" && !strings.HasPrefix(reply, "WRONGPASS") {
+			c.t.Fatalf("%s gets the answer %s", name, reply)
+		}
+		return reply == "PONG"
+	}
+	c.list = append(c.list, lifeCredential{name, expiry, works})
+}
+
+func (c *lifeCredentials) adminAccepts(secret string) bool {
+	client, err := cluster.NewAdminClient(c.regions.Metas[0].HTTPAddr, secret)
+	cluster.Must(c.t, err)
+	defer client.Close()
+	_, err = client.Nodes(c.t.Context())
+	if problem, ok := errors.AsType[*adminapi.Problem](err); ok && problem.Status == http.StatusUnauthorized {
+		return false
+	}
+	cluster.Must(c.t, err)
+	return true
+}
+
+// expiriesBefore returns the expiries between now and end, in their order.
+func (c *lifeCredentials) expiriesBefore(end time.Time) (expiries []time.Time) {
+	for _, credential := range c.list {
+		if credential.expiry.After(time.Now()) && credential.expiry.Before(end) {
+			expiries = append(expiries, credential.expiry)
+		}
+	}
+	slices.SortFunc(expiries, time.Time.Compare)
+	return expiries
+}
+
+func (c *lifeCredentials) check() {
+	for _, credential := range c.list {
+		left := time.Until(credential.expiry)
+		works := credential.works()
+		if works && left <= 0 {
+			c.t.Errorf("%s still works %v after its expiry", credential.name, -left)
+		}
+		if !works && left > 0 {
+			c.t.Errorf("%s is refused %v before its expiry", credential.name, left)
+		}
+	}
+}
