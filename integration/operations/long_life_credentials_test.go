@@ -35,9 +35,9 @@ func newLifeCredentials(t *testing.T, regions *cluster.Regions, began time.Time)
 		cluster.Must(t, err)
 		return out.Token
 	}
-	// The hour keeps an expiry apart from the end of a step. 2^31 and 2^32 milliseconds are just under 25 and 50 days.
+	// An expiry comes an hour after a step, when no backup is due. 2^31 and 2^32 milliseconds are just under 25 and 50 days.
 	after := func(days time.Duration) time.Time { return began.Add(days*oneDay + time.Hour).Truncate(time.Second) }
-	for _, days := range []time.Duration{1, 25, 50, 365} {
+	for _, days := range []time.Duration{1, 30, 50, 360} {
 		expiry := after(days)
 		token := create(lifeNamespace, adminapi.CreateToken{ExpiresAt: &expiry})
 		c.addTenantToken(fmt.Sprintf("the tenant's token for %d days", int(days)), token.Secret, expiry)
@@ -48,7 +48,7 @@ func newLifeCredentials(t *testing.T, regions *cluster.Regions, began time.Time)
 	c.list = append(c.list, lifeCredential{"the admin token for 180 days", expiry, func() bool { return c.adminAccepts(secret) }})
 
 	old := create(lifeNamespace, adminapi.CreateToken{})
-	overlap := 89*oneDay + time.Hour
+	overlap := 80*oneDay + time.Hour
 	rotated, err := admin.RotateToken(t.Context(), lifeNamespace, old.ID, adminapi.RotateToken{OverlapMs: overlap.Milliseconds()}, applied())
 	cluster.Must(t, err)
 	c.addTenantToken("the rotated token", old.Secret, rotated.Token.CreatedAt.Add(overlap))

@@ -1,10 +1,10 @@
 package operations
 
 import (
+	"errors"
 	"io/fs"
 	"maps"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"testing"
@@ -12,50 +12,78 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
+// growthPercentMax is how much the peak of a size may rise from the first half of the test to the second. A steady leak doubles it.
+const growthPercentMax = 50
+
+// lifeGrowth checks that sizes level off. The longest period for which anything is retained is much shorter than half of the test.
 type lifeGrowth struct {
-	t       *testing.T
-	dirs    map[string]string
-	samples map[string][]int64
+	t     *testing.T
+	dirs  map[string]string   // By the name in messages.
+	peaks [2]map[string]int64 // Of each half of the test.
 }
 
 func newLifeGrowth(t *testing.T, nodes []*cluster.Process, backups string) *lifeGrowth {
-	g := &lifeGrowth{t: t, dirs: map[string]string{"backups": backups}, samples: map[string][]int64{}}
+	g := &lifeGrowth{t: t, dirs: map[string]string{}, peaks: [2]map[string]int64{{}, {}}}
+	for _, dir := range []string{"backups", "log", "metadata", "saves", "tables"} {
+		g.dirs["the destination's "+dir] = filepath.Join(backups, dir)
+	}
 	for _, p := range nodes {
-		g.dirs[p.Computer.Name] = p.Dir
+		dirs := []string{"."}
+		if p.Kind == "meta" {
+			dirs = nil // Most of its directory is Raft's log, which is far from its bound.
+		} else {
+			dirs = append(dirs, "data/autosaves", "data/generations")
+		}
+		if p.Kind != "data" {
+			dirs = append(dirs, "meta/usage-history")
+		}
+		for _, dir := range dirs {
+			g.dirs[filepath.Join(p.Computer.Name, dir)] = filepath.Join(p.Dir, dir)
+		}
 	}
 	return g
 }
 
-var variablePart = regexp.MustCompile(`/[^/]*[0-9].*`)
-
 func (g *lifeGrowth) measure(day int) {
-	now := map[string]int64{"goroutines": int64(runtime.NumGoroutine())}
+	peaks := g.peaks[(day-1)*2/lifeDays]
+	record := func(name string, size int64) { peaks[name] = max(peaks[name], size) }
+	record("goroutines", int64(runtime.NumGoroutine()))
 	for name, dir := range g.dirs {
-		_ = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-			if err != nil || entry.IsDir() {
-				return nil
-			}
-			info, err := entry.Info()
-			if err != nil {
-				return nil
-			}
-			kind := name + variablePart.ReplaceAllString(path[len(dir):], "/*")
-			now[kind+" files"]++
-			now[kind+" bytes"] += info.Size()
-			return nil
-		})
-	}
-	if day%(*lifeDays/10) == 0 {
-		for k, v := range now {
-			g.samples[k] = append(g.samples[k], v)
-		}
+		files, bytes, err := treeSize(dir)
+		cluster.Must(g.t, err)
+		record("files in "+name, files)
+		record("bytes in "+name, bytes)
 	}
 }
 
+// treeSize ignores the files that a node deletes meanwhile.
+func treeSize(dir string) (files, bytes int64, err error) {
+	err = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
+		var info fs.FileInfo
+		if err == nil {
+			info, err = entry.Info()
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if err == nil && !info.IsDir() {
+			files++
+			bytes += info.Size()
+		}
+		return err
+	})
+	return files, bytes, err
+}
+
 func (g *lifeGrowth) check() {
-	for _, k := range slices.Sorted(maps.Keys(g.samples)) {
-		if s := g.samples[k]; slices.Min(s) != slices.Max(s) {
-			g.t.Log(k, s)
+	for _, name := range slices.Sorted(maps.Keys(g.peaks[0])) {
+		early, late := g.peaks[0][name], g.peaks[1][name]
+		g.t.Logf("%s: at most %d in the first half, and %d in the second", name, early, late)
+		if early == 0 {
+			g.t.Errorf("there are no %s, so the test measures the wrong directory", name)
+		}
+		if late*100 > early*(100+growthPercentMax) {
+			g.t.Errorf("the %s have grown from %d to %d", name, early, late)
 		}
 	}
 }

@@ -15,9 +15,12 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-const oneDay = 24 * time.Hour
+const (
+	oneDay   = 24 * time.Hour
+	lifeDays = 400
+)
 
-var lifeDays = flag.Int("life.days", 400, "simulated days of TestLongLife in the long tier")
+var lifeStepDays = flag.Int("life.step", 1, "days in a step of TestLongLife: 1, 2, 5 or 10")
 
 // TestLongLife takes three servers and a standby region through 400 days, with the default lifetimes. After the setup, no operator
 // changes anything. Only a tenant works, an outside tool replaces the certificates of the clients' ports, and machines reboot.
@@ -29,26 +32,31 @@ var lifeDays = flag.Int("life.days", 400, "simulated days of TestLongLife in the
 //
 // What has a lifetime, and where it is checked:
 //
-//   - Node certificates and the clients' TLS files: long_life_certificates_test.go. Connections between nodes outlive the
-//     certificates that they were made with, and uptimes pass 2^32 milliseconds.
-//   - Tenants' and admins' tokens, a rotation's overlap, join tokens and sign-ins: long_life_credentials_test.go.
+//   - Node certificates and the clients' TLS files: long_life_certificates_test.go.
+//   - Tenants' and admins' tokens, and a rotation's overlap: long_life_credentials_test.go.
 //   - Keys, hash fields, samples of time series, flushed data and deleted namespaces: long_life_tenant_test.go.
 //   - Backups and their archived log: long_life_backups_test.go.
 //   - Scheduled saves, the log, past usage, the objects of backups and goroutines: long_life_growth_test.go.
 //
-// The certificate authority lasts ten years. The audit log, idempotency records, past names and Raft's log are bounded by counts
-// that this cluster doesn't reach, and have their own tests. The simulation has no step of the wall clock alone.
+// Uptimes pass 2^32 milliseconds. TestLongAbsence has join tokens, and a node whose certificate expires. Sign-ins last an hour, which is
+// less than a step. The certificate authority lasts ten years.
+// The audit log, idempotency records, past names and Raft's log are bounded by counts
+// that this cluster doesn't reach, so this test doesn't check them. The simulation has no step of the wall clock alone.
 func TestLongLife(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
+	if !slices.Contains([]int{1, 2, 5, 10}, *lifeStepDays) { // What happens on certain days needs a step that ends there.
+		t.Fatalf("-life.step is %d: it must be 1, 2, 5 or 10", *lifeStepDays)
+	}
 	simulation.Run(t, func(t *testing.T) {
 		l := beginLife(t)
-		end := time.Duration(*lifeDays) * oneDay
+		const end = lifeDays * oneDay
+		step := time.Duration(*lifeStepDays) * oneDay
 		for age := time.Duration(0); age < end && !t.Failed(); {
-			if age < 2*oneDay || age >= end-2*oneDay {
+			if age < oneDay || age >= end-oneDay {
 				age += defaultBackupInterval
 			} else {
-				age += oneDay
+				age = min(age.Truncate(step)+step, end-oneDay)
 			}
 			l.stepTo(age)
 			l.checkStep()
@@ -128,15 +136,17 @@ func (l *longLife) checkStep() {
 
 // endDay does what happens on some days only.
 func (l *longLife) endDay(day int) {
-	l.growth.measure(day)
+	if day < lifeDays { // The last day has more steps, and so more writes.
+		l.growth.measure(day)
+	}
 	if day%60 == 0 {
 		l.certificates.replaceClientFiles()
 	}
-	if day%100 == 50 {
+	if day%200 == 100 {
 		l.backups.checkRestores(l.tenant)
 	}
-	// Each node reboots once, after the first has run for 300 days.
-	if i := (day - 300) / 15; day >= 300 && day%15 == 0 && i < len(l.nodes()) {
+	// Each node reboots once, from day 300 on.
+	if i := (day - 300) / 20; day >= 300 && day%20 == 0 && i < len(l.nodes()) {
 		node := l.nodes()[i]
 		node.CutPower()
 		node.Start()

@@ -30,7 +30,7 @@ var (
 	plantedOnly = flag.String("planted.only", "", "run only the bugs whose name begins with a match of this regular expression, such as group/")
 )
 
-var plantedBugs = slices.Concat(balancerBugs, changesBugs, commandBugs, consensusBugs, routeBugs, dataBugs, directLogBugs, diskBugs, evictionBugs, failbackBugs, lineageBugs, logBugs, metaBugs, moveBugs, moveNodeBugs, operatorViewBugs, promiseBugs, proxyBugs, recoveryBugs, regionDisasterBugs, regionMoveBugs, regionMembershipBugs, regionStatusBugs, regionRaftBugs, regionSwitchBugs, regionDataBugs, replicationBugs, repairBugs, regionPromotionBugs, retentionBugs, searchBugs, seriesBugs, simulationBugs, splitBugs, storeBugs, writeStreamBugs)
+var plantedBugs = slices.Concat(balancerBugs, changesBugs, commandBugs, consensusBugs, routeBugs, dataBugs, directLogBugs, diskBugs, evictionBugs, failbackBugs, lifetimeBugs, lineageBugs, logBugs, metaBugs, moveBugs, moveNodeBugs, operatorViewBugs, promiseBugs, proxyBugs, recoveryBugs, regionDisasterBugs, regionMoveBugs, regionMembershipBugs, regionStatusBugs, regionRaftBugs, regionSwitchBugs, regionDataBugs, replicationBugs, repairBugs, regionPromotionBugs, retentionBugs, searchBugs, seriesBugs, simulationBugs, splitBugs, storeBugs, writeStreamBugs)
 
 // root is the repository's root, relative to this package.
 const root = "../.."
