@@ -79,10 +79,10 @@ func (b *lifeBackups) promised() []time.Time {
 func (b *lifeBackups) checkRestores(tenant *lifeTenant) {
 	retained := b.promised()
 	oldest, newest := retained[0], retained[len(retained)-1]
+	time.Sleep(time.Minute) // The default of backup-log-every.
 	awaitSlowly(b.meta, "archiving the log", func(ctx context.Context) error {
 		out, err := b.admin.Backups(ctx)
 		if err == nil && out.State.LogAt.Before(newest) {
-			time.Sleep(5 * time.Second)
 			return fmt.Errorf("the state is %+v", out.State)
 		}
 		return err
