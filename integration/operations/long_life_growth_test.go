@@ -28,16 +28,10 @@ func newLifeGrowth(t *testing.T, nodes []*cluster.Process, backups string) *life
 		g.dirs["the destination's "+dir] = filepath.Join(backups, dir)
 	}
 	for _, p := range nodes {
-		dirs := []string{"."}
-		if p.Kind == "meta" {
-			dirs = nil // Most of its directory is Raft's log, which is far from its bound.
-		} else {
-			dirs = append(dirs, "data/autosaves", "data/generations")
+		if p.Kind == "meta" { // Raft's log and the past usage are bounded by counts, which the test's few running minutes don't reach.
+			continue
 		}
-		if p.Kind != "data" {
-			dirs = append(dirs, "meta/usage-history")
-		}
-		for _, dir := range dirs {
+		for _, dir := range []string{"data", "data/autosaves", "data/generations"} {
 			g.dirs[filepath.Join(p.Computer.Name, dir)] = filepath.Join(p.Dir, dir)
 		}
 	}

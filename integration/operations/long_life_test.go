@@ -36,11 +36,11 @@ var lifeStepDays = flag.Int("life.step", 1, "days in a step of TestLongLife: 1, 
 //   - Tenants' and admins' tokens, and a rotation's overlap: long_life_credentials_test.go.
 //   - Keys, hash fields, samples of time series, flushed data and deleted namespaces: long_life_tenant_test.go.
 //   - Backups and their archived log: long_life_backups_test.go.
-//   - Scheduled saves, the log, past usage, the objects of backups and goroutines: long_life_growth_test.go.
+//   - Scheduled saves, the log, the objects of backups and goroutines: long_life_growth_test.go.
 //
 // Uptimes pass 2^32 milliseconds. TestLongAbsence has join tokens, and a node whose certificate expires. Sign-ins last an hour, which is
 // less than a step. The certificate authority lasts ten years.
-// The audit log, idempotency records, past names and Raft's log are bounded by counts
+// The audit log, idempotency records, past names, past usage and Raft's log are bounded by counts
 // that this cluster doesn't reach, so this test doesn't check them. The simulation has no step of the wall clock alone.
 func TestLongLife(t *testing.T) {
 	sizetest.LongOnly(t)
