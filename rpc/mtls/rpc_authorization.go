@@ -218,6 +218,11 @@ func checkClaim(p Peer, message any) error {
 			return nil
 		}
 		claimed = m.GetHello().GetNodeId()
+		// The primary credits the stream's acknowledgements and lease grants to this member. A follower without a store sends none.
+		member := m.GetHello().GetMember().GetNode()
+		if member != "" && member != p.NodeID {
+			claimed = member
+		}
 	case *atollpb.FetchStateRequest:
 		if m.GetJoiner() == nil {
 			return nil

@@ -143,18 +143,26 @@ func TestConnectionsEndWithTheirCertificate(t *testing.T) {
 	}
 }
 
+// namesCaller reports whether a field of a request holds the caller's node id. path leads to the field's message.
+func namesCaller(path string, f protoreflect.FieldDescriptor) bool {
+	if f.FullName() == "atoll.v1.Member.node" {
+		return path != "ChangeGroupRequest.member" // That is the replica which the primary adds or removes.
+	}
+	return f.Name() == "node_id" && f.Kind() == protoreflect.StringKind && !f.IsList()
+}
+
 // In every request type, each field that names the caller must be checked against the caller's certificate.
 func TestEveryClaimIsChecked(t *testing.T) {
 	p := Peer{Name: Name{"c1", "d1", []Role{Data}}}
 	found := 0
-	// claims tests each node_id field of a message and of its nested messages.
+	// claims tests each such field of a message and of its nested messages.
 	var claims func(root protoreflect.Message, at protoreflect.Message, path string, depth int)
 	claims = func(root, at protoreflect.Message, path string, depth int) {
 		fields := at.Descriptor().Fields()
 		for i := range fields.Len() {
 			f := fields.Get(i)
 			switch {
-			case f.Name() == "node_id" && f.Kind() == protoreflect.StringKind && !f.IsList():
+			case namesCaller(path, f):
 				found++
 				for id, want := range map[string]codes.Code{"d1": codes.OK, "d2": codes.PermissionDenied} {
 					at.Set(f, protoreflect.ValueOfString(id))
@@ -162,7 +170,7 @@ func TestEveryClaimIsChecked(t *testing.T) {
 						t.Errorf("%s.%s in the name of %s: %v", path, f.Name(), id, err)
 					}
 				}
-				at.Clear(f)
+				at.Set(f, protoreflect.ValueOfString(p.NodeID)) // A later field may name the caller again.
 			case f.Message() != nil && !f.IsList() && !f.IsMap() && depth < 4:
 				claims(root, at.Mutable(f).Message(), path+"."+string(f.Name()), depth+1)
 				at.Clear(f)
