@@ -1,4 +1,4 @@
-# Runs .ci/long. Each stage has a job of its own, because GitHub ends a job after six hours.
+# Runs .ci/long and govulncheck. Each stage has a job of its own, because GitHub ends a job after six hours.
 name: long
 
 on:
@@ -40,3 +40,20 @@ jobs:
           setsid dockerd --host "$DOCKER_HOST" >/var/log/dockerd.log 2>&1 &
           timeout 120 sh -c 'until docker info >/dev/null 2>&1; do sleep 1; done' || { cat /var/log/dockerd.log; exit 1; }
       - run: .ci/long install ${{ matrix.stage }}
+
+  # Fails if the product's code can reach a known vulnerability. It is no stage of .ci/long, because it needs vuln.go.dev, and its
+  # result changes without a commit.
+  vulnerabilities:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod # The standard library of the Go that go.mod names is checked too.
+          cache: false
+      - run: go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...
+        env:
+          CGO_ENABLED: "0" # as in a release

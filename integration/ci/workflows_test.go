@@ -24,7 +24,16 @@ type job struct {
 	Uses     string // another workflow
 	Needs    []string
 	Strategy struct{ Matrix struct{ Stage []string } }
-	Steps    []struct{ Run string }
+	Steps    []step
+
+	If              string
+	ContinueOnError bool `yaml:"continue-on-error"`
+}
+
+type step struct {
+	Run             string
+	If              string
+	ContinueOnError bool `yaml:"continue-on-error"`
 }
 
 func readFile(t *testing.T, name string) string {
@@ -54,22 +63,47 @@ func listedStages(t *testing.T, script string) []string {
 	return strings.Fields(list[1])
 }
 
-// stagesRunBy returns the stages of the script that the workflow's named jobs run.
-func stagesRunBy(t *testing.T, script string, w workflow, jobs []string) (stages []string) {
+// requiredJobs returns the jobs of a workflow that must succeed before the named job, or all jobs if before is empty. A job that calls
+// another workflow is replaced by that workflow's jobs. A job that may be skipped, or whose failure is ignored, is left out.
+func requiredJobs(t *testing.T, w workflow, before string) (jobs []job) {
 	t.Helper()
-	for _, name := range jobs {
+	names := slices.Collect(maps.Keys(w.Jobs))
+	if before != "" {
+		names = w.Jobs[before].Needs
+	}
+	for _, name := range names {
 		j := w.Jobs[name]
-		if j.Uses != "" {
-			called := readWorkflow(t, path.Base(j.Uses))
-			stages = append(stages, stagesRunBy(t, script, called, slices.Collect(maps.Keys(called.Jobs)))...)
+		switch {
+		case j.If != "" || j.ContinueOnError:
+		case j.Uses != "":
+			jobs = append(jobs, requiredJobs(t, readWorkflow(t, path.Base(j.Uses)), "")...)
+		default:
+			jobs = append(jobs, j)
 		}
-		for _, step := range j.Steps {
-			if step.Run == script {
-				stages = append(stages, listedStages(t, script)...)
-			} else if args, ok := strings.CutPrefix(step.Run, script+" "); ok {
-				args = strings.ReplaceAll(args, "${{ matrix.stage }}", strings.Join(j.Strategy.Matrix.Stage, " "))
-				stages = append(stages, strings.Fields(args)...)
+	}
+	return jobs
+}
+
+// requiredCommands returns the commands that must succeed in the jobs. A matrix is replaced by the list of its stages.
+func requiredCommands(jobs []job) (commands []string) {
+	for _, j := range jobs {
+		for _, s := range j.Steps {
+			if s.If == "" && !s.ContinueOnError {
+				commands = append(commands, strings.ReplaceAll(s.Run, "${{ matrix.stage }}", strings.Join(j.Strategy.Matrix.Stage, " ")))
 			}
+		}
+	}
+	return commands
+}
+
+// stagesRunBy returns the stages of the script that the commands run.
+func stagesRunBy(t *testing.T, script string, commands []string) (stages []string) {
+	t.Helper()
+	for _, command := range commands {
+		if command == script {
+			stages = append(stages, listedStages(t, script)...)
+		} else if args, ok := strings.CutPrefix(command, script+" "); ok {
+			stages = append(stages, strings.Fields(args)...)
 		}
 	}
 	return stages
@@ -100,15 +134,26 @@ func TestWorkflowsRunEveryStage(t *testing.T) {
 		if _, ok := w.On[tt.event]; !ok {
 			t.Errorf("%s doesn't run on %s", tt.file, tt.event)
 		}
-		jobs := slices.Collect(maps.Keys(w.Jobs))
-		if tt.before != "" {
-			jobs = w.Jobs[tt.before].Needs
-		}
-		got, want := stagesRunBy(t, tt.script, w, jobs), listedStages(t, tt.script)
+		commands := requiredCommands(requiredJobs(t, w, tt.before))
+		got, want := stagesRunBy(t, tt.script, commands), listedStages(t, tt.script)
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) {
-			t.Errorf("the jobs %v of %s run these stages of %s:\n%v, but it has\n%v", jobs, tt.file, tt.script, got, want)
+			t.Errorf("%s requires these stages of %s:\n%v, but it has\n%v", tt.file, tt.script, got, want)
+		}
+	}
+}
+
+// The command has no flags, because govulncheck exits with 0 despite findings if it prints another format than text.
+func TestWorkflowsCheckVulnerabilities(t *testing.T) {
+	pinned := regexp.MustCompile(`^go run golang\.org/x/vuln/cmd/govulncheck@v\d+\.\d+\.\d+ \./\.\.\.$`)
+	for _, tt := range []struct{ file, before string }{
+		{"long.yml", ""},
+		{"release.yml", "build"},
+	} {
+		commands := requiredCommands(requiredJobs(t, readWorkflow(t, tt.file), tt.before))
+		if !slices.ContainsFunc(commands, pinned.MatchString) {
+			t.Errorf("%s requires no command that matches %s", tt.file, pinned)
 		}
 	}
 }
