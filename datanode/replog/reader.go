@@ -9,6 +9,10 @@ import (
 
 // Reader reads entries in order, including those appended after it was created. It is not safe for concurrent use. It
 // has no file of its own, so it needs no Close.
+//
+// Followers read from the files, in steps of 256 KiB. There is no in-memory tail: it would duplicate the page cache, and a
+// slow follower would fall off it onto a rarely exercised path. pagecache.go evicts the entries that no follower needs any
+// more.
 type Reader struct {
 	log  *Log
 	next uint64 // index of the entry that Next returns

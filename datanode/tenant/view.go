@@ -163,6 +163,9 @@ func (v *View) HashSecret(secret []byte) []byte {
 }
 
 // TokenBySecret returns the token with that secret, or nil. The token may have expired.
+//
+// The lookup needn't run in constant time: an attacker without the token key doesn't know the hash of a guess, and so
+// learns nothing from where the search ended.
 func (v *View) TokenBySecret(secret []byte) *Token {
 	want := v.HashSecret(secret)
 	return v.byHash.find(func(t *Token) int { return bytes.Compare(t.hash[:], want) })
@@ -171,6 +174,9 @@ func (v *View) TokenBySecret(secret []byte) *Token {
 // Authenticate returns the grant of the token with that secret at nowMS, in Unix milliseconds. name must be empty,
 // "default", the token's user name, or the name of its namespace. The error is ErrSuspended for a valid non-admin token
 // of a suspended namespace, and ErrWrongPass for every other failure.
+//
+// The name is only compared after the token is found, so an unknown name and a wrong token both cost one HMAC and one
+// search.
 func (v *View) Authenticate(name string, secret []byte, nowMS int64) (Grant, error) {
 	token := v.TokenBySecret(secret)
 	if token == nil {

@@ -8,4 +8,16 @@
 // model-checks.
 //
 // DESIGN.md states the rules and the reason for each. Only protobuf.go depends on protobuf messages.
+//
+// # What callers must do
+//
+//   - Begin, UpdateRecord and NextInSyncChange change the primary's Note. Write it to disk before acting on the new state,
+//     and before sending the requested change.
+//   - Before replying with a promise, fsync the Vote and the log whose end the promise reports.
+//   - Call HoldsLease after a command has run, not before.
+//   - Grant a lease only after a Raft majority has confirmed the leader in a round that began after the request arrived.
+//   - Acknowledge the entries of a full sync when they would survive a restart, not when the files have arrived. They may
+//     become visible later.
+//   - A new metadata leader must not read the record until its predecessor's proposals are either committed or lost.
+//   - A row that a guaranteed write has changed is already in the store, but must not be read until IsCommitted allows it.
 package group

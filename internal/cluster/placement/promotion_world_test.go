@@ -178,6 +178,7 @@ func (w *regionWorld) simulate() string {
 }
 
 // TestSimulatePromotions promotes a standby region up to three times amid random moves, splits and failovers.
+// It extends the model of TestSimulateSplits.
 func TestSimulatePromotions(t *testing.T) {
 	seed, n := seedtest.Seed(t), *schedules
 	if n == 0 {

@@ -22,6 +22,10 @@ const scheduleSteps = 1500
 
 // TestSimulate runs random schedules. Each draws its own weights for the steps, so that some schedules starve a step
 // and others are dominated by it.
+//
+// It shares its model with TestSearch: two groups with lagging views and replicas, late messages, restarts, failovers,
+// leases, forced failovers and restored metadata. Where both a seal and the metadata are lost, it checks only that no
+// acknowledged write is dropped and that the conflict is reported. It models neither the rows' transfer nor clients.
 func TestSimulate(t *testing.T) {
 	seed, steps := seedtest.Seed(t), allSteps(true)
 	n := *schedules

@@ -264,7 +264,8 @@ func (w *splitWorld) assignAll() string {
 	return ""
 }
 
-// TestSimulateSplits runs random schedules, with weights as in TestSimulate.
+// TestSimulateSplits runs random splits and moves among three groups, with weights as in TestSimulate. It models neither
+// replicas' reads nor leases.
 func TestSimulateSplits(t *testing.T) {
 	seed, n := seedtest.Seed(t), *schedules
 	if n == 0 {
