@@ -85,14 +85,14 @@ func preciseLog(x float64) float64 {
 	}
 	sum := m + 1
 	s := (m - 1) / sum
-	sLow := (math.FMA(-s, sum, m-1) - s*(m-(sum-1))) / sum
+	sLow := (math.FMA(-s, sum, m-1) - float64(s*(m-(sum-1)))) / sum
 	series := 0.0
 	for n := 25.0; n > 1; n -= 2 {
-		series = (series + 1/n) * s * s
+		series = float64((series + 1/n) * s * s)
 	}
-	whole := float64(e) * ln2High
+	whole := float64(float64(e) * ln2High)
 	high := whole + 2*s
-	return high + (2*s - (high - whole) + 2*sLow*(1+s*s) + 2*s*series + float64(e)*(math.Ln2-ln2High))
+	return high + (2*s - (high - whole) + float64(2*sLow*(1+float64(s*s))) + float64(2*s*series) + float64(float64(e)*(math.Ln2-ln2High)))
 }
 
 // bloomHash is the pair of hashes of an item. Hash function i of a sub-filter selects bit first + i×step, modulo the

@@ -5,7 +5,8 @@ import "math"
 // STOREDIST stores distances as scores, so clients can see their last bit. C's library rounds sin, cos and asin
 // correctly in almost all cases, and Go's doesn't. To match Redis, the functions in this file round correctly for
 // arguments up to a few multiples of pi. They use double-double arithmetic (Dekker, "A floating-point technique for
-// extending the available precision", 1971).
+// extending the available precision", 1971). That needs each product to be rounded, so conversions to float64 stop the
+// compiler from emitting fused multiply-adds.
 
 // double2 is hi + lo, where lo is less than half of hi's last bit.
 type double2 struct{ hi, lo float64 }
@@ -23,8 +24,8 @@ func (a double2) add(b double2) double2 {
 }
 
 func (a double2) mul(b double2) double2 {
-	p := a.hi * b.hi
-	return sum2(p, math.FMA(a.hi, b.hi, -p)+(a.hi*b.lo+a.lo*b.hi))
+	p := float64(a.hi * b.hi)
+	return sum2(p, math.FMA(a.hi, b.hi, -p)+(float64(a.hi*b.lo)+float64(a.lo*b.hi)))
 }
 
 func (a double2) div(n float64) double2 {
@@ -46,7 +47,7 @@ func series(z double2, n float64) double2 {
 	}
 	tail := 0.0
 	for k := last; k > lastExact; k -= 2 {
-		tail = z.hi / (k * (k + 1)) * (1 - tail)
+		tail = float64(z.hi / (k * (k + 1)) * (1 - tail))
 	}
 	sum := sum2(1, -tail)
 	for k := lastExact; k >= n; k -= 2 {
@@ -60,7 +61,7 @@ func series(z double2, n float64) double2 {
 func turnedSin(x float64, quarters int) double2 {
 	const half, more, most = 1.5707963267948966, 6.123233995736766e-17, -1.4973849048591833e-33 // pi/2
 	k := math.Round(x / half)
-	r := sum2(x, -k*half).add(double2{-k * more, -k * most})
+	r := sum2(x, float64(-k*half)).add(double2{float64(-k * more), float64(-k * most)})
 	quarters += int(k)
 	var sin double2
 	if quarters&1 == 0 {

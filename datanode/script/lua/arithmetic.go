@@ -38,10 +38,10 @@ func modulo(x, y float64) float64 { return x - float64(math.Floor(x/y)*y) }
 // quickModulo is the fast path of modulo, small enough to be inlined.
 func quickModulo(x, y float64) (r float64, ok bool) {
 	q := x / y
-	whole := int64(q) // math.MinInt64 if q is NaN or out of range
+	whole := int64(q) // If q is NaN or out of range, this depends on the processor, and ok is false.
 	floor := float64(whole)
 	if floor > q {
 		floor--
 	}
-	return x - float64(floor*y), x != 0 && whole != math.MinInt64
+	return x - float64(floor*y), x != 0 && q*q < 0x1p124
 }

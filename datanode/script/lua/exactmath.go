@@ -20,9 +20,10 @@ func (a pair) plus(b pair) pair {
 	return pair{high, lost - (high - sum)}
 }
 
+// times needs each product to be rounded. Conversions to float64, here and in exp, prevent fused multiply-adds.
 func (a pair) times(b pair) pair {
-	p := a.high * b.high
-	lost := math.FMA(a.high, b.high, -p) + (a.high*b.low + a.low*b.high)
+	p := float64(a.high * b.high)
+	lost := math.FMA(a.high, b.high, -p) + (float64(a.high*b.low) + float64(a.low*b.high))
 	high := p + lost
 	return pair{high, lost - (high - p)}
 }
@@ -45,10 +46,10 @@ func (a pair) exp() (pair, int) {
 	square := a.times(a)
 	x, rest := a.high, 1.0/3628800
 	for _, c := range [...]float64{1.0 / 362880, 1.0 / 40320, 1.0 / 5040, 1.0 / 720, 1.0 / 120, 1.0 / 24, 1.0 / 6} {
-		rest = rest*x + c
+		rest = float64(rest*x) + c
 	}
 	root := roots[int(n)&15]
-	p := a.plus(pair{square.high / 2, square.low/2 + rest*x*x*x})
+	p := a.plus(pair{square.high / 2, square.low/2 + float64(rest*x*x*x)})
 	return root.plus(root.times(p)), int(n) >> 4
 }
 

@@ -116,7 +116,8 @@ func (s *State) merge(f Func, o State) {
 		s.Value, s.Second = max(s.Value, o.Value), min(s.Second, o.Second)
 	case f == Avg && (s.Overflowed || o.Overflowed || math.IsInf(s.Value+o.Value, 0)):
 		share := float64(s.Count) / float64(count)
-		s.Value, s.Overflowed = s.Result(f)*share+o.Result(f)*(1-share), true
+		s.Value = float64(s.Result(f)*share) + float64(o.Result(f)*(1-share))
+		s.Overflowed = true
 	default:
 		s.Value, s.Second = s.Value+o.Value, s.Second+o.Second
 	}
