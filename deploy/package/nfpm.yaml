@@ -16,6 +16,7 @@ depends:
   - adduser
 recommends:
   - redis-tools
+# Files from the checkout have the modes of its umask, so theirs are stated.
 contents:
   - src: ${BUILD}/atoll
     dst: /usr/bin/atoll
@@ -34,16 +35,21 @@ contents:
     expand: true
   - src: deploy/systemd/*.service
     dst: /lib/systemd/system/
+    file_info: {mode: 0644}
   - src: deploy/package/atoll.sysusers
     dst: /usr/lib/sysusers.d/atoll.conf
+    file_info: {mode: 0644}
   - src: deploy/package/server.yaml
     dst: /etc/atoll/server.yaml
+    file_info: {mode: 0644}
     type: config|noreplace
   - src: deploy/package/meta.yaml
     dst: /etc/atoll/meta.yaml
+    file_info: {mode: 0644}
     type: config|noreplace
   - src: deploy/package/data.yaml
     dst: /etc/atoll/data.yaml
+    file_info: {mode: 0644}
     type: config|noreplace
   - src: ${BUILD}/doc
     dst: /usr/share/doc/atoll
@@ -51,6 +57,7 @@ contents:
     expand: true
   - src: LICENSE
     dst: /usr/share/doc/atoll/copyright
+    file_info: {mode: 0644}
 scripts:
   postinstall: deploy/package/postinst
   preremove: deploy/package/prerm

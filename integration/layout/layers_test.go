@@ -188,6 +188,7 @@ var layers = []layer{
 	// The data node, the program and its tests.
 	{"datanode", []string{"rpc/...", "datanode/..."}},
 	{"cmd/...", []string{"rpc/...", "metadata", "datanode", "datanode/importer/...", "datanode/rdb"}},
+	{"deploy/internal/imagefile/...", nil},
 	{"integration/...", []string{"rpc/...", "raftfsm", "metadata/...", "datanode/...", "cmd/atoll/atolltest", "cmd/atoll/loadgen"}},
 }
 
