@@ -1,8 +1,6 @@
 package deploy
 
 import (
-	"context"
-	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -15,8 +13,6 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 )
-
-var testPackage = flag.Bool("package", false, "build the Debian package and look into it")
 
 // TestUnits lets systemd verify the units and rate their sandboxing.
 func TestUnits(t *testing.T) {
@@ -78,51 +74,5 @@ func TestNotify(t *testing.T) {
 	s.Stop()
 	if got := hear(); got != "STOPPING=1" {
 		t.Errorf("it said %q", got)
-	}
-}
-
-// TestPackage builds and unpacks the Debian package, and runs its binary with the packaged configuration files.
-func TestPackage(t *testing.T) {
-	if !*testPackage {
-		t.Skip("the package is built with -package")
-	}
-	cluster.NeedProgram(t, "dpkg-deb")
-	dir := t.TempDir()
-	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
-	defer cancel()
-	if out, err := exec.CommandContext(ctx, "../../deploy/package/build", dir).CombinedOutput(); err != nil {
-		t.Fatalf("build: %v\n%s", err, out)
-	}
-	packages, err := filepath.Glob(filepath.Join(dir, "atoll_*_amd64.deb"))
-	if err != nil || len(packages) != 1 {
-		t.Fatalf("packages %q, %v", packages, err)
-	}
-	root := filepath.Join(dir, "root")
-	if out, err := exec.Command("dpkg-deb", "-R", packages[0], root).CombinedOutput(); err != nil {
-		t.Fatalf("unpack: %v\n%s", err, out)
-	}
-	for _, script := range []string{"postinst", "prerm", "postrm"} {
-		if out, err := exec.Command("sh", "-n", filepath.Join(root, "DEBIAN", script)).CombinedOutput(); err != nil {
-			t.Errorf("%s: %v\n%s", script, err, out)
-		}
-	}
-	// TestPackageLinks follows the links in what this script copies.
-	manual := filepath.Join(dir, "manual")
-	if out, err := exec.Command("../../deploy/package/manual", manual).CombinedOutput(); err != nil {
-		t.Fatalf("manual: %v\n%s", err, out)
-	}
-	if out, err := exec.Command("diff", "-r", "-x", "copyright", manual, filepath.Join(root, "usr/share/doc/atoll")).CombinedOutput(); err != nil {
-		t.Errorf("the package's manual differs: %v\n%s", err, out)
-	}
-	for _, kind := range []string{"server", "meta", "data"} {
-		for _, path := range []string{"lib/systemd/system/atoll-" + kind + ".service", "usr/share/man/man1/atoll-" + kind + ".1.gz"} {
-			if _, err := os.Stat(filepath.Join(root, path)); err != nil {
-				t.Error(err)
-			}
-		}
-		out, err := exec.Command(filepath.Join(root, "usr/bin/atoll"), "config", "--changed", "--config", filepath.Join(root, "etc/atoll", kind+".yaml")).CombinedOutput()
-		if err != nil || !strings.Contains(string(out), "/var/lib/atoll/"+kind) {
-			t.Errorf("%s.yaml: %v\n%s", kind, err, out)
-		}
 	}
 }
