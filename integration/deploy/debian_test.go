@@ -64,10 +64,11 @@ for mount in $(findmnt -n -l -o TARGET -t cgroup,cgroup2); do mount -o remount,b
 exec /lib/systemd/systemd
 `
 
-// bootDebian starts a container that runs systemd. It is not privileged, but may mount, which the units' sandboxes need.
+// bootDebian starts a container that runs systemd. It is not privileged. The units' sandboxes need SYS_ADMIN to mount, and
+// SYS_PTRACE to set up PrivateUsers under ProtectProc.
 func bootDebian(t *testing.T, image, deb string) debian {
-	d := startDebian(t, deb, "-t", "-e", "container=docker", "--cap-add", "SYS_ADMIN", "--security-opt", "apparmor=unconfined",
-		"--cgroupns", "private", "--tmpfs", "/run", image, "sh", "-ec", boot)
+	d := startDebian(t, deb, "-t", "-e", "container=docker", "--cap-add", "SYS_ADMIN", "--cap-add", "SYS_PTRACE",
+		"--security-opt", "apparmor=unconfined", "--cgroupns", "private", "--tmpfs", "/run", image, "sh", "-ec", boot)
 	d.await("systemctl is-active multi-user.target", "active")
 	return d
 }
