@@ -47,7 +47,8 @@ func TestUnits(t *testing.T) {
 	}
 }
 
-// TestNotify plays systemd, and expects the notifications READY and STOPPING.
+// TestNotify plays systemd, and expects the notifications READY and STOPPING. A script may use a single server as soon as
+// `systemctl start` has returned.
 func TestNotify(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "notify")
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
@@ -67,9 +68,16 @@ func TestNotify(t *testing.T) {
 		return string(b[:n])
 	}
 	t.Setenv("NOTIFY_SOCKET", path)
-	s := cluster.StartServer(t)
+	s := cluster.NewProcess(t, "server")
+	s.Start()
 	if got := hear(); got != "READY=1" {
 		t.Errorf("it said %q", got)
+	}
+	if _, err := os.Stat(filepath.Join(s.Dir, "admin-token")); err != nil {
+		t.Errorf("it is ready without an admin token: %v", err)
+	}
+	if _, err := s.Do(t.Context(), "", "SET", "k", "v"); err != nil {
+		t.Errorf("it is ready, but a write fails: %v", err)
 	}
 	s.Stop()
 	if got := hear(); got != "STOPPING=1" {

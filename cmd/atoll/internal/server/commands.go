@@ -5,7 +5,6 @@ import (
 	"errors"
 	"syscall"
 
-	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
@@ -80,15 +79,5 @@ func nodeCommand(p *cli.Program, use, short string, keys []string, meta, data bo
 func restrictUmask(m machine.Machine) {
 	if m.IsReal() {
 		syscall.Umask(0o077)
-	}
-}
-
-// notify reports the process's state to a supervisor that has set NOTIFY_SOCKET, as systemd does with Type=notify.
-func (n *node) notify(state string) {
-	if !n.config.Machine.IsReal() {
-		return
-	}
-	if _, err := daemon.SdNotify(false, state); err != nil {
-		n.log.Warn("can't notify the supervisor", "state", state, "err", err)
 	}
 }

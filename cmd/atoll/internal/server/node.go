@@ -55,10 +55,11 @@ type node struct {
 	background sync.WaitGroup // Servers that run from open to close: for probes and for bootstrap requests.
 	endServers context.CancelFunc
 
-	secret    *mtls.ClusterSecret // nil unless the node joins with a cluster secret
-	bootstrap *bootstrap.Node     // nil without a cluster secret
-	needsJoin bool                // The node must obtain a certificate with the cluster secret.
-	enrolled  chan struct{}       // Closed once enroll has succeeded in run.
+	secret      *mtls.ClusterSecret // nil unless the node joins with a cluster secret
+	bootstrap   *bootstrap.Node     // nil without a cluster secret
+	needsJoin   bool                // The node must obtain a certificate with the cluster secret.
+	enrolled    chan struct{}       // Closed once enroll has succeeded in run.
+	foundsAlone bool                // This start creates a cluster without other nodes.
 
 	identity   *mtls.Identity
 	roles      []mtls.Role
@@ -86,6 +87,7 @@ func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 	}
 	adminToken := ""
 	if meta && !metaBegun(c) { // The file may have been deleted after the cluster was founded.
+		n.foundsAlone = len(c.List("join")) == 0
 		if adminToken, err = firstAdminToken(c); err != nil {
 			return err
 		}
@@ -239,9 +241,7 @@ func (n *node) run(ctx context.Context) error {
 		dataDone = n.startTask(cancel, "run the data node", func() error { return n.data.Run(dataCtx) })
 		streamed = n.startTask(cancel, "serve direct streams", func() error { n.direct.Run(metaCtx, n.mux.DirectListener()); return nil })
 	}
-	// For systemd, ready means that the ports are open. Whether the node can serve depends on other nodes, and is
-	// reported by atoll health and the probes.
-	n.notify(daemon.SdNotifyReady)
+	n.notifyReady(ctx)
 	<-ctx.Done()
 	n.notify(daemon.SdNotifyStopping)
 	n.log.Info("stopping")
