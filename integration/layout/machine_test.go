@@ -71,8 +71,9 @@ var machineExceptions = []machineException{
 	{"It reads or changes a setting of the whole process, and only on the real machine.", []directUse{
 		{"cmd/atoll/internal/cli/signals.go", "signal.Ignore signal.Ignored signal.NotifyContext"},
 		{"cmd/atoll/internal/idlegc/idlegc.go", "debug.FreeOSMemory debug.SetGCPercent debug.SetMemoryLimit"},
-		{"cmd/atoll/internal/server/commands.go", "syscall.Umask daemon.SdNotify"},
+		{"cmd/atoll/internal/server/commands.go", "syscall.Umask"},
 		{"cmd/atoll/internal/server/memorylimit.go", "memlimit.FromCgroup memlimit.FromSystem debug.SetMemoryLimit"},
+		{"cmd/atoll/internal/server/supervisor.go", "daemon.SdNotify"},
 		{"cmd/atoll/internal/server/unixsocket.go", "syscall.Umask"},
 		{"datanode/resp/gomaxprocs.go", "os.Getenv"},
 	}},
@@ -125,6 +126,9 @@ var machineExceptions = []machineException{
 	}},
 	{"The load generator measures real machines.", []directUse{
 		{"cmd/atoll/loadgen", ""},
+	}},
+	{"It is a build tool, and no part of the program.", []directUse{
+		{"deploy/internal/imagefile", ""},
 	}},
 }
 
