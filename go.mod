@@ -2,6 +2,8 @@ module github.com/atolldb/atoll
 
 go 1.26.8
 
+toolchain go1.26.12
+
 require (
 	filippo.io/age v1.4.0
 	github.com/KimMachineGun/automemlimit v1.0.2

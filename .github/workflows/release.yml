@@ -15,7 +15,6 @@ jobs:
   long:
     uses: ./.github/workflows/long.yml
 
-  # This job needs the runner's Docker daemon, so it has no container.
   build:
     needs: [run, long]
     runs-on: ubuntu-24.04
@@ -27,8 +26,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
-          check-latest: true
+          go-version-file: go.mod # the Go that govulncheck has checked
           cache: false
       - run: deploy/release "$RUNNER_TEMP/release"
       - uses: actions/upload-artifact@v6

@@ -17,6 +17,7 @@ import (
 const releaseStub = `#!/bin/sh
 case "$0 $*" in *"${FAIL:-no failure}"*) exit 1 ;; esac
 if [ "$*" = "env GOEXPERIMENT" ]; then echo "$GOEXPERIMENT"; fi
+if [ "$*" = "env GOVERSION" ]; then echo "${GOVERSION:-go1.2.10}"; fi
 while [ $# -gt 0 ]; do
   if [ "$1" = -o ] || [ "$1" = --output ]; then cp LICENSE "$2"; fi
   shift
@@ -34,6 +35,7 @@ done
 echo 'const Version = "1.2.3"' >cmd/atoll/internal/cli/version.go
 echo 'version: 0.0.0' >deploy/helm/Chart.yaml
 echo committed >LICENSE
+echo 'toolchain go1.2.10' >go.mod
 git init -q
 git config user.name test
 git config user.email test@example.com
@@ -67,6 +69,9 @@ func TestReleaseScript(t *testing.T) {
 		{"no version", "echo >cmd/atoll/internal/cli/version.go; git commit -qam test", "has no line 'const Version", false},
 		{"directory not empty", "touch ../out/.old", "not an empty directory", false},
 		{"experiment", "export GOEXPERIMENT=simd", "GOEXPERIMENT is simd", false},
+		{"newer Go", "git tag v1.2.3; export GOVERSION=go1.10.0", "Atoll 1.2.3", true},
+		{"unpatched Go", "git tag v1.2.3; export GOVERSION=go1.2.9", "needs go1.2.10 or later, and this is go1.2.9", false},
+		{"unpatched Go without a tag", "export GOVERSION=go1.2.9", "go1.2.9 lacks the security fixes of go1.2.10", true},
 		{"no chart", "git rm -q deploy/helm/Chart.yaml; git commit -qm test", failed, false},
 		{"notices fail", "export FAIL=deploy/notices", failed, false},
 		{"list of dependencies fails", "export FAIL='version -m'", failed, false},
