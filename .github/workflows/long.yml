@@ -15,9 +15,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [full, seeds, planted, outages, moves, exports, oracle, errors, memory, conservation, upgrade, package, release, compose, pods, fuzz, race, race_clusters]
+        stage: [full, full_clusters, full_faults, seeds, planted, outages, moves, exports, oracle, errors, memory, conservation, upgrade, package, release, compose, pods, fuzz, race, race_servers, race_clusters, race_regions, race_faults]
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 150
     container:
       # As in run.yml. The volume and the host's cgroups are for the Docker daemon below.
       image: golang:1.26-bookworm

@@ -7,6 +7,8 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/atolltest"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/host/race"
+	"github.com/atolldb/atoll/internal/testkit/programtest"
 	"github.com/atolldb/atoll/internal/testkit/simtest"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/seedtest"
@@ -27,6 +29,9 @@ func RunWithSeed(t *testing.T, seed uint64, body func(*testing.T)) {
 
 func run(t *testing.T, seed func(testing.TB) uint64, body func(*testing.T)) {
 	t.Helper()
+	if programtest.Race() && !race.Enabled {
+		t.Skip("ATOLL_RACE doesn't apply to simulated nodes: they need go test -race")
+	}
 	if packageTiers != nil && !cluster.HasTestFilter() {
 		packageTiers.skipIfLater(t)
 	}
