@@ -39,9 +39,8 @@ var lifeStepDays = flag.Int("life.step", 1, "days in a step of TestLongLife: 1, 
 //   - Scheduled saves, the log, the objects of backups and goroutines: long_life_growth_test.go.
 //
 // Uptimes pass 2^32 milliseconds. TestLongAbsence has join tokens, and a node whose certificate expires. Sign-ins last an hour, which is
-// less than a step. The certificate authority lasts ten years.
-// The audit log, idempotency records, past names, past usage and Raft's log are bounded by counts
-// that this cluster doesn't reach, so this test doesn't check them. The simulation has no step of the wall clock alone.
+// less than a step. The certificate authority lasts ten years. The audit log, idempotency records, past names, past usage and Raft's log
+// are bounded by counts that this cluster doesn't reach, so this test doesn't check them. The simulation has no step of the wall clock alone.
 func TestLongLife(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
