@@ -49,8 +49,12 @@ func (m Machine) Listen(ctx context.Context, network, addr string) (net.Listener
 	return m.host().Listen(ctx, network, addr)
 }
 
+// Dial looks the name up with a resolver of its own. Dials that share a resolver also share a lookup in progress, so one lost query
+// would fail all of them for five seconds, even after a restarted node has got its name back.
 func (realHost) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, network, addr)
+	shared := net.DefaultResolver
+	dialer := net.Dialer{Resolver: &net.Resolver{PreferGo: shared.PreferGo, StrictErrors: shared.StrictErrors, Dial: shared.Dial}}
+	return dialer.DialContext(ctx, network, addr)
 }
 
 func (realHost) Listen(ctx context.Context, network, addr string) (net.Listener, error) {
