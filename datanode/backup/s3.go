@@ -133,8 +133,8 @@ func (b *bucket) cleanUploads(ctx context.Context, before time.Time, own func(st
 	return nil
 }
 
-// addAdvice adds advice to the errors that only an operator can fix. If the server has refused a role's credentials, it also
-// discards them, so that the next request gets new ones.
+// addAdvice adds advice to the errors that only an operator can fix. If the server has refused a role's credentials, the next
+// request asks for new ones.
 func (b *bucket) addAdvice(err error) error {
 	if err == nil {
 		return nil
@@ -147,11 +147,11 @@ func (b *bucket) addAdvice(err error) error {
 		if b.role == nil {
 			return permanentError{fmt.Errorf("bucket %s: %w: check backup-access-key and backup-secret-key, or backup-credentials, in the configuration of this node", b.name, err)}
 		}
-		b.role.Discard()
+		b.role.RenewNext()
 		return permanentError{fmt.Errorf("bucket %s: %w: check the permissions of this node's %s role", b.name, err, b.role.Kind())}
 	case "ExpiredToken", "InvalidToken", "TokenRefreshRequired":
 		if b.role != nil {
-			b.role.Discard()
+			b.role.RenewNext()
 			return fmt.Errorf("bucket %s: %w: check the source of this node's %s role, and this machine's clock", b.name, err, b.role.Kind())
 		}
 	case "AuthorizationHeaderMalformed", "PermanentRedirect":

@@ -63,7 +63,7 @@ x-meta-environment: &meta-environment
 
 x-backup-environment: &backup-environment
   <<: *environment
-  ATOLL_BACKUP_CREDENTIALS: ${ATOLL_BACKUP_CREDENTIALS:-keys} # or instance, for the role of an EC2 host
+  ATOLL_BACKUP_CREDENTIALS: # passed on if it is set: instance takes the role of an EC2 host
   ATOLL_BACKUP_ACCESS_KEY: ${ATOLL_BACKUP_ACCESS_KEY:-}
   # ./up copies the files in ./keys to the volume "secrets", and sets these two in .env.
   ATOLL_BACKUP_SECRET_KEY_FILE: ${CONTAINER_BACKUP_SECRET_KEY_FILE:-}

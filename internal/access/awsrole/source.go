@@ -93,11 +93,11 @@ func (s *Source) RetrieveWithCredContext(*credentials.CredContext) (credentials.
 // IsExpired always reports true, so that an S3 client keeps no copy of its own, and calls Retrieve for each request.
 func (s *Source) IsExpired() bool { return true }
 
-// Discard forgets the current credentials. It is for credentials that the storage has refused.
-func (s *Source) Discard() {
+// RenewNext makes the next retrieval ask for new credentials. It is for credentials that the storage has refused. They stay in use if
+// the renewal fails, because they may only lack one permission.
+func (s *Source) RenewNext() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.current = credentials.Value{}
 	s.renewAt = time.Time{}
 }
 
