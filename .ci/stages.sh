@@ -16,16 +16,19 @@ export RAPID_SEED=${RAPID_SEED:-1}
 # and stack traces don't need it.
 export CGO_ENABLED=0 GOFLAGS="$(go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false"
 
+as_root() {
+  if [ "$(id -u)" = 0 ]; then "$@"; else sudo -n "$@"; fi
+}
+
 stage_install() {
-  local known missing=() as_root=()
+  local known missing=()
   known=$(dpkg-query -W -f ' ${Package}:${db:Status-Status} ')
   for p in "${packages[@]}"; do
     [[ $known == *" $p:installed "* ]] || missing+=("$p")
   done
   if ((${#missing[@]})); then
-    [ "$(id -u)" = 0 ] || as_root=(sudo -n)
-    "${as_root[@]}" apt-get update -q
-    "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "${missing[@]}"
+    as_root apt-get update -q
+    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "${missing[@]}"
   fi
   go version
 }

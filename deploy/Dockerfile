@@ -1,13 +1,14 @@
 # The image, for every architecture that buildx is asked for:
 #   docker buildx build -f deploy/Dockerfile --platform linux/amd64,linux/arm64 -t atoll .
-# deploy/image needs neither buildx nor a registry: it fills /out itself, and deploy/internal/imagefile builds the last stage.
+# deploy/image needs neither buildx nor a registry: it fills /out itself, and builds only the last stage.
 FROM --platform=$BUILDPLATFORM golang:1.26 AS build
 ARG TARGETOS TARGETARCH
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -o /out/atoll ./cmd/atoll \
+RUN deploy/check-go \
+ && CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -o /out/atoll ./cmd/atoll \
  && deploy/notices /out/atoll >/out/THIRD-PARTY-NOTICES \
  && cp LICENSE /out \
  && mkdir -p /out/data /out/tmp /out/backups

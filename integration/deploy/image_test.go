@@ -72,7 +72,8 @@ func TestImageHasTheBinarysArchitecture(t *testing.T) {
 	cluster.Must(t, os.WriteFile(source, []byte("package main\n\nfunc main() {}\n"), 0o600))
 	build := exec.Command("go", "build", "-o", binary, source)
 	build.Env = append(os.Environ(), "GOOS=linux", "GOARCH="+arch)
-	for _, cmd := range []*exec.Cmd{build, exec.Command("../../deploy/image", tag, binary)} {
+	// The option is one that only docker build knows.
+	for _, cmd := range []*exec.Cmd{build, exec.Command("../../deploy/image", tag, binary, "--no-cache")} {
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %v\n%s", cmd, err, out)
 		}

@@ -19,7 +19,7 @@ case "$0 $*" in *"${FAIL:-no failure}"*) exit 1 ;; esac
 if [ "$*" = "env GOEXPERIMENT" ]; then echo "$GOEXPERIMENT"; fi
 if [ "$*" = "env GOVERSION" ]; then echo "${GOVERSION:-go1.2.10}"; fi
 while [ $# -gt 0 ]; do
-  if [ "$1" = -o ] || [ "$1" = --output ]; then cp LICENSE "$2"; fi
+  if [ "$1" = -o ] || [ "$1" = --archive ]; then cp LICENSE "$2"; fi
   shift
 done
 `
@@ -27,7 +27,7 @@ done
 // releaseRepository sets up a repository with deploy/release and stubs, at version 1.2.3, in the current directory.
 const releaseRepository = `
 mkdir -p bin deploy/helm deploy/package cmd/atoll/internal/cli
-cp "$SCRIPT" deploy/release
+cp "$SCRIPTS/release" "$SCRIPTS/check-go" deploy
 for stub in bin/go deploy/image deploy/notices deploy/package/build; do
   printf %s "$STUB" >$stub
   chmod +x $stub
@@ -51,7 +51,7 @@ func TestReleaseScript(t *testing.T) {
 		t.Skip("deploy/release needs Linux")
 	}
 	cluster.NeedProgram(t, "git")
-	script, err := filepath.Abs("../../deploy/release")
+	scripts, err := filepath.Abs("../../deploy")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestReleaseScript(t *testing.T) {
 		{"directory not empty", "touch ../out/.old", "not an empty directory", false},
 		{"experiment", "export GOEXPERIMENT=simd", "GOEXPERIMENT is simd", false},
 		{"newer Go", "git tag v1.2.3; export GOVERSION=go1.10.0", "Atoll 1.2.3", true},
-		{"unpatched Go", "git tag v1.2.3; export GOVERSION=go1.2.9", "needs go1.2.10 or later, and this is go1.2.9", false},
+		{"unpatched Go", "git tag v1.2.3; export GOVERSION=go1.2.9", "must be built with a patched Go", false},
 		{"unpatched Go without a tag", "export GOVERSION=go1.2.9", "go1.2.9 lacks the security fixes of go1.2.10", true},
 		{"no chart", "git rm -q deploy/helm/Chart.yaml; git commit -qm test", failed, false},
 		{"notices fail", "export FAIL=deploy/notices", failed, false},
@@ -86,7 +86,7 @@ func TestReleaseScript(t *testing.T) {
 			cmd := exec.Command("sh", "-ec", releaseRepository+tt.prepare+"\nPATH=$PWD/bin:$PATH deploy/release ../out")
 			cmd.Dir = filepath.Join(dir, "repository")
 			// The caller's git variables and configuration must not reach the test's repository.
-			cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "SCRIPT=" + script, "STUB=" + releaseStub}
+			cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "SCRIPTS=" + scripts, "STUB=" + releaseStub}
 			out, err := cmd.CombinedOutput()
 			if (err == nil) != tt.made || !bytes.Contains(out, []byte(tt.want)) {
 				t.Fatalf("want success %t and %q, got %v:\n%s", tt.made, tt.want, err, out)

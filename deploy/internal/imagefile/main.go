@@ -1,4 +1,4 @@
-// Command imagefile builds the last stage of deploy/Dockerfile into an archive for `docker load`. deploy/image runs it.
+// Command imagefile builds the last stage of deploy/Dockerfile into an archive for `docker load`. `deploy/image --archive` runs it.
 //
 // Docker can't do this reproducibly: its images have the time of the build, and its archives differ between its versions. This
 // archive depends only on the files' contents, the flags and the variable SOURCE_DATE_EPOCH, which is the time of the image and of
