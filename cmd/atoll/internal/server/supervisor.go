@@ -19,7 +19,7 @@ const (
 // depends on other nodes, and is reported by atoll health and the probes. A node that founds a cluster by itself first waits until it
 // serves, because the next command of a script needs the admin token that it is about to write.
 func (n *node) notifyReady(ctx context.Context) {
-	if n.foundsAlone {
+	if n.foundsAlone && n.config.Getenv("NOTIFY_SOCKET") != "" {
 		n.awaitReady(ctx)
 	}
 	n.notify(daemon.SdNotifyReady)
