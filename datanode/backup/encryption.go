@@ -35,7 +35,7 @@ const (
 
 // NewKey makes a key.
 func NewKey() (string, error) {
-	id, err := age.GenerateX25519Identity()
+	id, err := age.GenerateX25519Identity() //nolint:staticcheck // Earlier releases read no other kind of key.
 	if err != nil {
 		return "", err
 	}

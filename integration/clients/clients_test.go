@@ -141,8 +141,8 @@ func useGoRedis(t *testing.T, s *cluster.Process, token string, protocol int) {
 		t.Fatalf("pipeline of %d: %v", len(commands), err)
 	}
 	keys := map[string]bool{}
-	for scan := c.Scan(ctx, 0, "p*", 50).Iterator(); scan.Next(ctx); {
-		keys[scan.Val()] = true
+	for key := range c.Scan(ctx, 0, "p*", 50).Iterator().Vals(ctx) {
+		keys[key] = true
 	}
 	if len(keys) != 500 {
 		t.Errorf("scan found %d keys", len(keys))

@@ -137,8 +137,8 @@ func importDiff(t *testing.T, source, target *redis.Client) string {
 	keys := func(c *redis.Client) map[string]bool {
 		all := map[string]bool{}
 		scan := c.Scan(ctx, 0, "*", 10_000).Iterator()
-		for scan.Next(ctx) {
-			all[scan.Val()] = true
+		for key := range scan.Vals(ctx) {
+			all[key] = true
 		}
 		cluster.Must(t, scan.Err())
 		return all

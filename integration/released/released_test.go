@@ -306,9 +306,9 @@ func keysIn(t *testing.T, p *cluster.Process, namespaces ...string) []string {
 				p.RetryUntil("reaching all shards", func(ctx context.Context) error { return reader.c.DBSize(ctx).Err() })
 			}
 			keys := reader.c.Scan(t.Context(), 0, "", 1000).Iterator()
-			for keys.Next(t.Context()) {
-				reader.at = fmt.Sprintf("key %s/%d %q", name, db, keys.Val())
-				reader.key(keys.Val())
+			for key := range keys.Vals(t.Context()) {
+				reader.at = fmt.Sprintf("key %s/%d %q", name, db, key)
+				reader.key(key)
 			}
 			cluster.Must(t, keys.Err())
 			lines = append(lines, reader.lines...)

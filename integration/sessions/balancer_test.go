@@ -257,7 +257,7 @@ func TestP12PoolBehindHAProxy(t *testing.T) {
 	}
 	found := 0
 	keys := pool.Scan(t.Context(), 0, "scan*", 3).Iterator()
-	for keys.Next(t.Context()) {
+	for range keys.Vals(t.Context()) {
 		found++
 	}
 	if found != 50 || keys.Err() != nil {

@@ -35,10 +35,10 @@ func Contents(t *testing.T, c *redis.Client) map[string]string {
 	t.Helper()
 	contents := map[string]string{}
 	keys := c.Scan(t.Context(), 0, "", 1000).Iterator()
-	for keys.Next(t.Context()) {
-		expiry, err := c.Do(t.Context(), "PEXPIRETIME", keys.Val()).Int64()
+	for key := range keys.Vals(t.Context()) {
+		expiry, err := c.Do(t.Context(), "PEXPIRETIME", key).Int64()
 		cluster.Must(t, err)
-		contents[keys.Val()] = fmt.Sprintf("expiry %d, %s", expiry, ValueText(t, c, keys.Val()))
+		contents[key] = fmt.Sprintf("expiry %d, %s", expiry, ValueText(t, c, key))
 	}
 	cluster.Must(t, keys.Err())
 	return contents

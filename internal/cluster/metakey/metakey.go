@@ -39,7 +39,7 @@ func ID(recipient string) string {
 
 // Encrypt returns a writer that encrypts to a recipient. The output is complete only after Close.
 func Encrypt(w io.Writer, recipient string) (io.WriteCloser, error) {
-	parsed, err := age.ParseX25519Recipient(recipient)
+	parsed, err := age.ParseX25519Recipient(recipient) //nolint:staticcheck // Backup keys are of this kind.
 	if err != nil || parsed.String() != recipient {
 		return nil, errRecipient
 	}
