@@ -2,6 +2,7 @@ package outage
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,7 @@ const (
 	soakFailuresMax = 3000
 
 	soakPoolSize = 8
-	// soakConnectionLife is shorter than the pauses of an unpopular tenant, whose namespace so becomes idle again and again.
+	// soakConnectionLife is shorter than the pauses of an unpopular tenant, so that its namespace repeatedly becomes idle.
 	soakConnectionLife = 20 * time.Second
 	// soakListeners is the number of subscribers, and also that of the clients in blocking pops.
 	soakListeners = 8
@@ -32,8 +33,8 @@ const (
 	soakFailed, soakReceived, soakPopped = "failed", "received message", "blocking pop"
 )
 
-// soakPassingErrors begin the replies that a kill, a move or the end of an export may cause.
-var soakPassingErrors = []string{"TRYAGAIN", "LOADING", "NOREPLICAS", "READONLY", "MAYBE", "EXECABORT", "NSREADONLY"}
+// soakTransientErrors are the codes of the replies that a kill, a switchover or a move may cause.
+var soakTransientErrors = []string{"TRYAGAIN", "LOADING", "NOREPLICAS", "READONLY", "MAYBE"}
 
 func soakJobPause() time.Duration { return time.Second / time.Duration(*soakRate) }
 
@@ -41,6 +42,38 @@ func soakJobPause() time.Duration { return time.Second / time.Duration(*soakRate
 type soakReplyError string
 
 func (e soakReplyError) Error() string { return string(e) }
+
+// replyCause returns the text of an error reply, or the reason that an EXECABORT names. It is empty for any other error.
+func replyCause(err error) string {
+	reply, _ := errors.AsType[soakReplyError](err)
+	return strings.TrimPrefix(string(reply), "EXECABORT Transaction discarded because of: ")
+}
+
+// isTransient reports whether an event may have caused an error of the tenant's application.
+func (t *soakTenant) isTransient(err error) bool {
+	if _, isReply := errors.AsType[soakReplyError](err); !isReply {
+		return true
+	}
+	code, _, _ := strings.Cut(replyCause(err), " ")
+	if code == "NSREADONLY" { // The end of an export makes its tenant read-only.
+		return t.kind == soakExported
+	}
+	return slices.Contains(soakTransientErrors, code)
+}
+
+// judge returns nil if the result of the job's commands is the one that the job must get.
+func (j soakJob) judge(err error) error {
+	if j.refusal == "" {
+		return err
+	}
+	if err == nil {
+		return soakReplyError("OK instead of " + j.refusal)
+	}
+	if strings.HasPrefix(replyCause(err), j.refusal) {
+		return nil
+	}
+	return err
+}
 
 // soakConn is an application's connection. It never retries, so that the test sees every error.
 type soakConn struct {
@@ -203,11 +236,11 @@ func (a *soakApps) closeIdle(age time.Duration) {
 	}
 }
 
-// dial tries the nodes in a random order.
+// dial tries the nodes in a random order, until one accepts the token or sends an error that is not transient.
 func (a *soakApps) dial(tenant *soakTenant) (c *soakConn, err error) {
 	for _, i := range rand.Perm(len(a.addrs)) {
 		c, err = dialSoak(a.addrs[i], tenant.Token)
-		if err == nil || strings.HasPrefix(err.Error(), "WRONGPASS") {
+		if err == nil || !tenant.isTransient(err) {
 			break
 		}
 	}
@@ -228,7 +261,7 @@ func (a *soakApps) runJob(pool *soakPool, job soakJob, slot int) (err error) {
 	}
 	_, err = c.pipeline(pool.tenant.expand(job, slot)...)
 	pool.giveBack(c, err == nil && time.Since(c.opened) < soakConnectionLife)
-	return err
+	return job.judge(err)
 }
 
 // listen runs one session after the other, each for another popular tenant.
@@ -277,22 +310,18 @@ func (a *soakApps) pop(tenant *soakTenant, c *soakConn) error {
 }
 
 func (a *soakApps) record(tenant *soakTenant, name string, err error) {
-	reply, isReply := errors.AsType[soakReplyError](err)
-	code, _, _ := strings.Cut(string(reply), " ")
-	hasLimit := tenant.kind == soakLimited || tenant.kind == soakThrottled
+	cause := replyCause(err)
+	throttled := tenant.kind == soakThrottled && strings.HasPrefix(cause, "LIMIT commands per second:")
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if err == nil || code == "LIMIT" && hasLimit {
+	if err == nil || throttled {
 		a.outcomes.counts[name]++
 		return
 	}
 	a.outcomes.counts[soakFailed]++
-	if !isReply {
-		a.outcomes.failures["no reply"]++
-		return
-	}
-	a.outcomes.failures[code]++
-	if !slices.Contains(soakPassingErrors, code) && len(a.outcomes.unexpected) < soakViolationsShown {
+	code, _, _ := strings.Cut(cause, " ")
+	a.outcomes.failures[cmp.Or(code, "no reply")]++
+	if !tenant.isTransient(err) && len(a.outcomes.unexpected) < soakViolationsShown {
 		text := fmt.Sprintf("at %s, %s in %s got %v", time.Now().UTC().Format(time.StampMilli), name, tenant.Name, err)
 		a.outcomes.unexpected = append(a.outcomes.unexpected, text)
 	}
@@ -320,7 +349,8 @@ func (a *soakApps) takeOutcomes() soakOutcomes {
 	return taken
 }
 
-// checkJobs requires that every job has succeeded in a cycle, and that few have failed. Failures are fast, and would flatter the latency.
+// checkJobs requires that each kind of job has succeeded at least once in a cycle, and that few jobs have failed. Failures are fast,
+// and would flatter the latency.
 func (s *soak) checkJobs(outcomes soakOutcomes) {
 	total := 0
 	for _, count := range outcomes.counts {

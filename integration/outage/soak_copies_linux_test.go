@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -23,50 +24,64 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-const (
-	soakBackupsKept    = 2
-	soakExportCompared = "compare an export"
-)
+const soakBackupsKept = 2
 
-// soakExport is the live export of one cycle.
+// soakExport is the live export of one tenant, which each cycle starts again.
 type soakExport struct {
+	tenant    *soakTenant
+	source    string       // The address of a node that is not killed, in the other group.
 	target    string       // The address of a redis-server.
 	interrupt func() error // Ends the run that follows the tenant.
 }
 
-func (s *soak) exportArgs(more ...string) []string {
-	source := s.groups[0].active[0].RESPAddr // The tenant is in the other group, whose primary is killed.
-	return append([]string{"export", s.tenants[soakExportedRank].Name, "--to", "redis://" + s.export.target, "--resp-addr", source}, more...)
+// prepareExports prepares an export from each group. That of group 2 meets kills of its primary. The primary of group 1 lives on, and
+// shows what exports leak.
+func (s *soak) prepareExports() {
+	for _, rank := range []int{soakExportedRank1, soakExportedRank2} {
+		tenant := s.tenants[rank]
+		target, _ := cluster.StartRedis(s.t, "redis-server")
+		s.exports = append(s.exports, &soakExport{tenant: tenant, source: s.otherGroup(tenant.group).active[1].RESPAddr, target: target})
+	}
 }
 
-func (s *soak) startExport() {
-	target := cluster.NewRedis(&redis.Options{Addr: s.export.target})
+func (e *soakExport) args(more ...string) []string {
+	return append([]string{"export", e.tenant.Name, "--to", "redis://" + e.target, "--resp-addr", e.source}, more...)
+}
+
+func (s *soak) startExports() {
+	for _, e := range s.exports {
+		s.startExport(e)
+	}
+}
+
+func (s *soak) startExport(e *soakExport) {
+	target := cluster.NewRedis(&redis.Options{Addr: e.target})
 	defer target.Close()
 	cluster.Must(s.t, target.FlushAll(s.t.Context()).Err())
 	var output bytes.Buffer
-	export := s.cli.Command(s.exportArgs()...)
+	export := s.cli.Command(e.args()...)
 	export.Stdout = &output
 	export.Stderr = &output
 	cluster.Must(s.t, export.Start())
 	interrupt := sync.OnceValue(func() error {
 		if err := errors.Join(export.Signal(os.Interrupt), export.Wait()); err != nil {
-			return fmt.Errorf("the export has ended with %w:\n%s", err, cluster.Tail(output.String()))
+			return fmt.Errorf("the export of %s has ended with %w:\n%s", e.tenant.Name, err, cluster.Tail(output.String()))
 		}
 		return nil
 	})
-	s.export.interrupt = interrupt
+	e.interrupt = interrupt
 	s.t.Cleanup(func() {
 		if err := interrupt(); err != nil {
 			s.t.Error(err)
 		}
 	})
-	s.awaitExport()
+	s.awaitExport(e)
 }
 
 // awaitExport waits until a new write has reached the target.
-func (s *soak) awaitExport() {
-	tenant := s.tenants[soakExportedRank]
-	target := cluster.NewRedis(&redis.Options{Addr: s.export.target})
+func (s *soak) awaitExport(e *soakExport) {
+	tenant := e.tenant
+	target := cluster.NewRedis(&redis.Options{Addr: e.target})
 	defer target.Close()
 	marker := time.Now().String()
 	cluster.Must(s.t, workload.Within(soakWait, func() error {
@@ -74,26 +89,25 @@ func (s *soak) awaitExport() {
 			return nil
 		}
 		_, err := tenant.group.active[0].Do(s.t.Context(), tenant.Token, "SET", "{app}marker", marker)
-		return errors.Join(errors.New("the export doesn't follow the tenant"), err)
+		return errors.Join(fmt.Errorf("the export doesn't follow %s", tenant.Name), err)
 	}))
 }
 
 // finishExport requires that the export has survived the cycle. It compares both sides while the finish keeps the tenant read-only.
-func (s *soak) finishExport() {
-	tenant := s.tenants[soakExportedRank]
-	s.awaitExport()
-	cluster.Must(s.t, s.export.interrupt())
-	cluster.Must(s.t, s.command(s.exportArgs("--finish", "--verify")...))
+func (s *soak) finishExport(e *soakExport) {
+	tenant := e.tenant
+	s.awaitExport(e)
+	cluster.Must(s.t, e.interrupt())
+	cluster.Must(s.t, s.command(e.args("--finish", "--verify")...))
 	source := cluster.NewRedis(&redis.Options{Addr: tenant.group.active[0].RESPAddr, Password: tenant.Token, Protocol: 2, ReadTimeout: soakWait})
 	defer source.Close()
-	target := cluster.NewRedis(&redis.Options{Addr: s.export.target, Protocol: 2, ReadTimeout: soakWait})
+	target := cluster.NewRedis(&redis.Options{Addr: e.target, Protocol: 2, ReadTimeout: soakWait})
 	defer target.Close()
 	want := dataset.Contents(s.t, source)
 	got := dataset.Contents(s.t, target)
 	dataset.WantContents(s.t, got, want)
 	s.operate("ns", "read-only", tenant.Name, "off")
-	s.events[soakExportCompared]++
-	s.logf("the export has the same %d keys", len(want))
+	s.logf("the export of %s has the same %d keys", tenant.Name, len(want))
 }
 
 type soakBackups struct {
@@ -102,8 +116,11 @@ type soakBackups struct {
 	seen  map[uint32]map[string]bool // The names, by group.
 }
 
+// scheduleBackups chooses an interval that doesn't divide the cycle, so that the backups meet different events in each. A window has
+// four or five of them, which are too short to move a median.
 func (s *soak) scheduleBackups() {
-	s.backups = soakBackups{place: s.t.TempDir(), every: max(s.cycle/2, time.Minute), seen: map[uint32]map[string]bool{}}
+	every := max(s.cycle*23/100, 71*time.Second).Round(time.Second)
+	s.backups = soakBackups{place: s.t.TempDir(), every: every, seen: map[uint32]map[string]bool{}}
 	for _, g := range s.groups {
 		s.backups.seen[g.id] = map[string]bool{}
 	}
@@ -111,8 +128,9 @@ func (s *soak) scheduleBackups() {
 		"--keep", strconv.Itoa(soakBackupsKept), "--keep-daily", "0", "--keep-weekly", "0")
 }
 
-// noteBackups requires that each group has a recent backup, and no more backups than the schedule retains.
-func (s *soak) noteBackups() {
+// checkBackups requires that each group has a recent backup, and no more backups than the schedule retains. It verifies the newest
+// ones, which were made under load.
+func (s *soak) checkBackups() {
 	for _, g := range s.groups {
 		s.await("check the backups of group "+g.arg(), func(ctx context.Context, c *adminapi.Client) error {
 			list, err := c.GroupBackups(g.id).List(ctx)
@@ -128,6 +146,7 @@ func (s *soak) noteBackups() {
 			return nil
 		})
 	}
+	cluster.Must(s.t, s.command("backup", "verify"))
 }
 
 // soakDigests has a digest of each lasting key of a tenant's application.
@@ -167,6 +186,58 @@ func (t *soakTenant) compareDigests(e workload.Endpoint, want soakDigests) error
 		}
 	}
 	return nil
+}
+
+// countKeys returns the number of the tenant's keys on a node, in all databases. It returns an error while a key that must expire is
+// still visible or stored. Such keys are too small to show in the disk use.
+func (t *soakTenant) countKeys(e workload.Endpoint) (total int, _ error) {
+	c, err := dialSoak(e.Addr, t.Token)
+	if err != nil {
+		return 0, fmt.Errorf("connect to %s via %v: %w", t.Name, e, err)
+	}
+	defer c.Close()
+	replies, err := c.pipeline([]string{"KEYS", "{session}*"}, []string{"KEYS", "*"}, []string{"DBSIZE"}, []string{"INFO", "keyspace"})
+	if err != nil {
+		return 0, fmt.Errorf("count the keys of %s via %v: %w", t.Name, e, err)
+	}
+	sessions, visible, stored := len(replies[0].List), len(replies[1].List), replies[2].Text
+	if sessions > 0 || stored != strconv.Itoa(visible) {
+		return 0, fmt.Errorf("on %v, %s has %d sessions, %d visible keys and a DBSIZE of %s", e, t.Name, sessions, visible, stored)
+	}
+	for line := range strings.Lines(replies[3].Text) {
+		var db, keys int
+		if _, err := fmt.Sscanf(line, "db%d:keys=%d", &db, &keys); err == nil {
+			total += keys
+		}
+	}
+	return total, nil
+}
+
+// checkStoredKeys waits until each node has deleted the expired keys, and the copies of the tenants that have moved away.
+func (s *soak) checkStoredKeys() {
+	for _, g := range s.groups {
+		for _, n := range g.members() {
+			var tenantsKeys atomic.Int64
+			cluster.Must(s.t, s.forEachTenant(func(_ int, tenant *soakTenant) error {
+				if tenant.group != g {
+					return nil
+				}
+				return workload.Within(soakWait, func() error {
+					keys, err := tenant.countKeys(workload.Endpoint{Node: n.id, Addr: n.RESPAddr})
+					tenantsKeys.Add(int64(keys))
+					return err
+				})
+			}))
+			cluster.Must(s.t, workload.Within(soakWait, func() error {
+				metrics, err := n.scrape(s.t.Context())
+				if stored := int64(metrics["atoll_store_keys"]); err == nil && stored != tenantsKeys.Load() {
+					return fmt.Errorf("%s stores %d keys, and its tenants have %d", n.id, stored, tenantsKeys.Load())
+				}
+				return err
+			}))
+		}
+	}
+	s.logf("no expired keys and no copies of moved tenants are left")
 }
 
 // checkCopies compares the applications' keys on all replicas and standbys with the primary's, and returns those by the tenant's rank.

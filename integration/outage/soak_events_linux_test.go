@@ -35,11 +35,15 @@ type soakEvent struct {
 	run  func(*soak)
 }
 
-// soakEvents returns the events of a cycle. Those that end the other processes come early, because the metadata leader's memory
-// grows until it has recorded an hour of past usage.
+// soakEvents returns the events of a cycle.
+//
+// Those that end the other processes come early, because the metadata leader's heap grows in steps after its start. A tenant's past usage
+// gets a point for each 30 seconds with activity, and its array last grows, from 4 to 8 KiB, at the 65th point. In a run of two hours
+// the leader starts in minute 11, and the least popular tenant is active in three of four such steps. So the arrays last grow between
+// minutes 43 and 55, before the last half. The frames of the last hour are stored, and reach their bound by minute 60 despite the restart.
 func soakEvents(cycle int) []soakEvent {
 	events := []soakEvent{
-		{"start an export", (*soak).startExport},
+		{"start the exports", (*soak).startExports},
 		{"move tenants away", func(s *soak) { s.moveTenants(cycle) }},
 		{"kill a replica", func(s *soak) { s.killAndRestart(s.node(soakKilledReplica)) }},
 		{"kill the primary of group 2", func(s *soak) { s.killPrimary(s.groups[1]) }},
@@ -109,34 +113,44 @@ func (s *soak) status(g *soakGroup) (status adminapi.GroupStatus) {
 	return status
 }
 
-// leader waits until the metadata service has a leader, and returns its id.
-func (s *soak) leader() (id string) {
+// leader waits until the metadata service has a leader, and returns its id and its term.
+func (s *soak) leader() (id string, term uint64) {
 	s.await("find the metadata leader", func(ctx context.Context, c *adminapi.Client) error {
 		info, err := c.Cluster(ctx)
 		id = info.LeaderID
+		term = info.Term
 		if err == nil && id == "" {
 			return errors.New("there is none")
 		}
 		return err
 	})
-	return id
+	return id, term
 }
 
-// awaitSteady waits until all nodes serve and all replicas are in sync. A stall of the machine may have caused a failover since the
-// last call. That is counted, and may lose what a planned kill may lose.
+func (s *soak) leads(n *soakNode) bool {
+	id, _ := s.leader()
+	return id == n.id
+}
+
+// awaitSteady waits until all nodes serve and all replicas are in sync. It fails the test if there has been an unplanned election or
+// failover since the last call. The writes that such a failover may lose are not reported as further failures.
 func (s *soak) awaitSteady() {
 	s.t.Helper()
 	for _, n := range s.nodes {
 		n.WaitProbe("/readyz", "ok")
 	}
+	leader, term := s.leader()
+	if s.term != 0 && term != s.term {
+		s.failf("the metadata service has had an unplanned election: %s leads in term %d, after term %d", leader, term, s.term)
+	}
+	s.term = term
 	for _, g := range s.groups {
 		s.await("wait for the members of group "+g.arg(), func(ctx context.Context, c *adminapi.Client) error {
 			return workload.CheckMembers(ctx, c, g.id, len(g.members()))
 		})
 		status := s.status(g)
 		if g.epoch != 0 && status.Epoch != g.epoch {
-			s.logf("group %d has had an unplanned failover: %+v", g.id, status.LastFailover)
-			s.events["unplanned failover"]++
+			s.failf("group %d has had an unplanned failover: %+v", g.id, status.LastFailover)
 			s.expose(g, g.epochAt)
 		}
 		g.epoch = status.Epoch
@@ -144,9 +158,14 @@ func (s *soak) awaitSteady() {
 	}
 }
 
-// acceptEpoch records a planned change of the primary.
-func (s *soak) acceptEpoch(g *soakGroup) {
-	g.epoch = s.status(g).Epoch
+// acceptEpoch records the change of the primary that an event has caused. It fails the test if the group's last change is another one.
+func (s *soak) acceptEpoch(g *soakGroup, former string, switchover bool) {
+	status := s.status(g)
+	if last := status.LastFailover; last == nil || last.From != former || (last.Cause == "planned") != switchover {
+		s.failf("group %d has had an unplanned failover while %s was replaced: %+v", g.id, former, last)
+		s.expose(g, g.epochAt)
+	}
+	g.epoch = status.Epoch
 	g.epochAt = time.Now()
 }
 
@@ -163,17 +182,31 @@ func (s *soak) expose(g *soakGroup, since time.Time) {
 // restoreRoles gives each node its usual role, so that its gauges are comparable between windows.
 func (s *soak) restoreRoles() {
 	s.awaitSteady()
-	usual := cluster.FlagValue(s.cli.Args, "--node-id")
-	s.operateUntil(func() bool { return s.leader() == usual }, "meta", "transfer", usual)
+	usual := s.node(cluster.FlagValue(s.cli.Args, "--node-id"))
+	if !s.leads(usual) {
+		s.operateUntil(func() bool { return s.leads(usual) }, "meta", "transfer", usual.id)
+		s.term = 0
+		s.awaitSteady()
+	}
 	for _, g := range s.groups {
 		s.setPrimary(g, g.active[0])
 	}
 }
 
 func (s *soak) setPrimary(g *soakGroup, n *soakNode) {
-	s.operateUntil(func() bool { return s.status(g).Primary == n.id }, "group", "set-primary", g.arg(), n.id)
-	s.acceptEpoch(g)
+	isPrimary := func() bool { return s.status(g).Primary == n.id }
+	if isPrimary() {
+		return
+	}
+	s.switchOver(g, func() { s.operateUntil(isPrimary, "group", "set-primary", g.arg(), n.id) })
 	s.awaitSteady()
+}
+
+// switchOver runs a command that changes the primary. It may lose no write at any durability.
+func (s *soak) switchOver(g *soakGroup, command func()) {
+	former := s.status(g).Primary
+	s.burstAcross(g, workload.Async, command)
+	s.acceptEpoch(g, former, true)
 }
 
 // rotatePrimary lets each replica lead. A node keeps some connections from its time as the primary, so its gauges would otherwise
@@ -197,8 +230,11 @@ func (s *soak) killAndRestart(n *soakNode) {
 func (s *soak) killPrimary(g *soakGroup) {
 	s.restoreRoles()
 	primary := g.active[0]
-	killed := time.Now()
-	primary.Kill()
+	var killed time.Time
+	s.burstAcross(g, workload.Replicated, func() {
+		killed = time.Now()
+		primary.Kill()
+	})
 	s.await("wait for a successor of "+primary.id, func(ctx context.Context, c *adminapi.Client) error {
 		status, err := c.Group(ctx, g.id)
 		if err == nil && (status.Primary == primary.id || slices.Contains(status.InSync, primary.id)) {
@@ -207,14 +243,16 @@ func (s *soak) killPrimary(g *soakGroup) {
 		return err
 	})
 	s.expose(g, killed)
-	s.acceptEpoch(g)
+	s.acceptEpoch(g, primary.id, false)
 	primary.Start()
 	s.restoreRoles()
 }
 
 func (s *soak) killLeader() {
 	s.restoreRoles()
-	leader := s.node(s.leader())
+	id, _ := s.leader()
+	leader := s.node(id)
+	s.term = 0
 	leader.Kill()
 	follower := s.node(soakKilledMeta)
 	cluster.AwaitAccepted(follower.Process, "seeing another leader", follower.Admin().Cluster, func(c adminapi.Cluster) bool {
@@ -224,14 +262,19 @@ func (s *soak) killLeader() {
 	s.restoreRoles()
 }
 
-// restartAll restarts one node after the other, as the manual describes for an upgrade. It may lose no write at any durability.
+// restartAll restarts one node after the other, as the manual describes for an upgrade.
 func (s *soak) restartAll() {
 	for _, n := range s.nodes {
 		for _, g := range s.groups {
-			if slices.Contains(g.active, n) {
-				s.operate("node", "drain", n.id)
-				s.acceptEpoch(g)
+			drain := func() { s.operate("node", "drain", n.id) }
+			if s.status(g).Primary == n.id {
+				s.switchOver(g, drain)
+			} else if slices.Contains(g.active, n) {
+				drain()
 			}
+		}
+		if s.leads(n) {
+			s.term = 0
 		}
 		n.Stop()
 		n.Start()
@@ -240,11 +283,11 @@ func (s *soak) restartAll() {
 	s.restoreRoles()
 }
 
-// moveTenants moves the most popular tenant to the other group, and one of each kind, which are others in each cycle.
+// moveTenants moves the most popular tenant to the other group, and one small tenant of each kind. Each cycle picks different ones.
 func (s *soak) moveTenants(cycle int) {
 	first := soakLargeTenants + cycle*len(soakKinds)%(len(s.tenants)-soakLargeTenants-len(soakKinds))
 	for _, tenant := range slices.Concat(s.tenants[:1], s.tenants[first:first+len(soakKinds)]) {
-		target := s.groups[int(tenant.group.id)%len(s.groups)]
+		target := s.otherGroup(tenant.group)
 		arrived := func() bool {
 			var ns adminapi.Namespace
 			s.await("read "+tenant.Name, func(ctx context.Context, c *adminapi.Client) (err error) {

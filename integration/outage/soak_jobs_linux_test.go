@@ -44,7 +44,8 @@ type soakJob struct {
 	setup    string     // Runs once, before the job.
 	script   string
 	commands []string
-	noFill   bool // It leaves no lasting data.
+	noFill   bool   // It leaves no lasting data.
+	refusal  string // If it is set, the job must get an error that begins with it.
 }
 
 const (
@@ -90,7 +91,10 @@ var soakJobs = []soakJob{
 		commands: []string{"TS.ADD {app}series * SLOT RETENTION 60000 ON_DUPLICATE LAST", "TS.RANGE {app}series - + COUNT 10"},
 	},
 	{name: "Bloom filter", weight: 2, kinds: []soakKind{soakSeries}, commands: []string{"BF.ADD {app}filter SLOT"}},
-	{name: "oversized value", weight: 1, kinds: []soakKind{soakLimited}, noFill: true, commands: []string{"SET {app}oversized CACHEDCACHEDCACHED"}},
+	{
+		name: "oversized value", weight: 1, kinds: []soakKind{soakLimited}, noFill: true, refusal: "LIMIT value bytes:",
+		commands: []string{"SET {app}oversized CACHEDCACHEDCACHED"},
+	},
 	{
 		name: "burst", weight: 1, kinds: []soakKind{soakThrottled}, noFill: true,
 		commands: slices.Repeat([]string{"EXISTS {app}hash"}, 2*soakCommandsPerSecond),

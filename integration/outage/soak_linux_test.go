@@ -29,7 +29,8 @@ const (
 	soakCycleUsual = 10 * time.Minute
 	// soakCyclesMin leaves two cycles for the events that restart every process, and two for a comparison.
 	soakCyclesMin = 4
-	// soakWait bounds each wait for the cluster. The soak asserts no recovery times, so only a cluster that is stuck exceeds it.
+	// soakWait bounds the test's retries. A node's start and a single reply have cluster.ReadyWait. The soak asserts no recovery times,
+	// so only a cluster that is stuck exceeds these.
 	soakWait = 3 * time.Minute
 )
 
@@ -39,11 +40,11 @@ const (
 //
 // The cluster has two groups of three nodes, three metadata nodes, and a standby region. Its 1,000 tenants get two loads at fixed rates.
 // Applications run the jobs of soakJobs on data of a steady size, and measure the latency. The clients of package workload record each
-// request for the ledger.
+// request for the ledger, and send a burst across each change of a primary.
 //
-// The run is a series of equal cycles. Each has the same kills, switchovers, moves and live export at the same offsets, while backups run on
+// The run is a series of equal cycles. Each has the same kills, switchovers, moves and live exports at the same offsets, while backups run on
 // their schedule. It ends with a check of every tenant's ledger on every copy. The ledger's keys and history are then deleted, which keeps the
-// data and the test's own memory from growing.
+// data and the test's own memory from growing. A failover or an election that no event has caused fails the test.
 //
 // A restart hides a process's leaks. So only the first two cycles restart every process, and the kills of each cycle always hit the same
 // four. The other nine live through the last half, and include the metadata leader, a primary, replicas and standbys. Each cycle is one
@@ -66,11 +67,13 @@ func TestClusterSoak(t *testing.T) {
 	cluster.NeedProgram(t, "redis-server")
 	s := startSoak(t)
 	s.createTenants()
+	s.prepareExports()
 	s.scheduleBackups()
 	s.runCycles()
 	s.checkLevels()
-	s.checkEvents()
+	s.checkCounters()
 	digests := s.checkCopies()
+	s.checkStoredKeys()
 	s.makeLastBackup()
 	s.checkStatusAndStop()
 	s.checkRestore(digests)
@@ -93,12 +96,13 @@ type soak struct {
 	// nodes afterwards, which would look like a leak in a follower.
 	cli   *cluster.Process
 	admin workload.Admin
+	term  uint64 // The last Raft term that the test has seen, or 0 after a planned change of the leader.
 
 	tenants []*soakTenant // The most popular first.
 	backups soakBackups
-	export  soakExport
+	exports []*soakExport
+	ledger  *soakLedger // Nil while no recorded load runs.
 	windows []soakWindow
-	events  map[string]int // How often each has happened.
 }
 
 // soakNode is a process. The sampler reads only the fields that never change.
@@ -122,7 +126,7 @@ func (g *soakGroup) members() []*soakNode { return slices.Concat(g.active, g.sta
 func (g *soakGroup) arg() string { return strconv.Itoa(int(g.id)) }
 
 func startSoak(t *testing.T) *soak {
-	s := &soak{t: t, seed: seedtest.Seed(t), began: time.Now(), events: map[string]int{}}
+	s := &soak{t: t, seed: seedtest.Seed(t), began: time.Now()}
 	s.cycles = max(soakCyclesMin, 2*int(*soakFor/soakCycleUsual/2))
 	s.cycle = *soakFor / time.Duration(s.cycles)
 	results, err := os.MkdirTemp("", "atoll-soak-")
@@ -138,6 +142,9 @@ func startSoak(t *testing.T) *soak {
 	prepare := func(p *cluster.Process) {
 		n := &soakNode{Process: p, id: cluster.FlagValue(p.Args, "--node-id"), metrics: porttest.Addr(t), pprof: porttest.Addr(t)}
 		p.Args = append(p.Args, "--metrics-addr", n.metrics, "--pprof-addr", n.pprof)
+		if p.Kind == "meta" {
+			p.Args = append(p.Args, "--delete-grace", "1m") // The source of a move drops its copy within the cycle.
+		}
 		s.nodes = append(s.nodes, n)
 	}
 	east := cluster.Start(t, cluster.Shape{Metas: 3, Groups: []int{3, 3}, Args: flags, Prepare: prepare})
@@ -151,10 +158,11 @@ func startSoak(t *testing.T) *soak {
 	for i, g := range east.Groups {
 		s.groups = append(s.groups, &soakGroup{id: g.ID, active: s.nodesOf(g.Nodes), standbys: s.nodesOf(west.Groups[i])})
 	}
-	s.export.target, _ = cluster.StartRedis(t, "redis-server")
 	s.restoreRoles()
 	return s
 }
+
+func (s *soak) otherGroup(g *soakGroup) *soakGroup { return s.groups[int(g.id)%len(s.groups)] }
 
 func (s *soak) nodesOf(processes []*cluster.Process) (nodes []*soakNode) {
 	for _, p := range processes {
@@ -173,6 +181,13 @@ func (s *soak) logf(format string, args ...any) {
 	s.t.Logf("%s %7v  %s", time.Now().UTC().Format(time.TimeOnly), time.Since(s.began).Round(time.Second), fmt.Sprintf(format, args...))
 }
 
+// failf is like logf, and also fails the test.
+func (s *soak) failf(format string, args ...any) {
+	s.t.Helper()
+	s.logf("FAILURE: "+format, args...)
+	s.t.Fail()
+}
+
 // runCycles runs the applications and the sampler from the first cycle to the last.
 func (s *soak) runCycles() {
 	ctx, stop := context.WithCancel(s.t.Context())
@@ -184,11 +199,9 @@ func (s *soak) runCycles() {
 	sampler := newSoakSampler(s, apps)
 	background.Go(func() { sampler.run(ctx) })
 
-	var starts []int
 	for number := range s.cycles {
 		if number == s.cycles/2 {
 			s.saveProfiles("start")
-			starts = s.countStarts()
 		}
 		s.runCycle(number)
 		s.windows = append(s.windows, sampler.takeWindow())
@@ -196,18 +209,6 @@ func (s *soak) runCycles() {
 		s.checkJobs(apps.takeOutcomes())
 	}
 	s.saveProfiles("end")
-	for i, count := range s.countStarts() {
-		if n := s.nodes[i]; n.survives() && count != starts[i] {
-			s.t.Errorf("%s was restarted in the last half, which hides its leaks", n.id)
-		}
-	}
-}
-
-func (s *soak) countStarts() (counts []int) {
-	for _, n := range s.nodes {
-		counts = append(counts, len(n.LogFiles))
-	}
-	return counts
 }
 
 // runCycle gives each event an equal slot, and the checks the last one. An event that takes longer delays the following ones.
@@ -217,22 +218,27 @@ func (s *soak) runCycle(number int) {
 	slot := s.cycle / time.Duration(len(events)+1)
 	ledger := s.startLedger(number)
 	defer ledger.stop()
+	s.ledger = ledger
 	for i, event := range events {
 		time.Sleep(time.Until(began.Add(time.Duration(i) * slot)))
 		s.awaitSteady()
+		ledger.checkEndpoints()
 		start := time.Now()
 		event.run(s)
-		s.events[event.name]++
 		s.logf("%s: %v", event.name, time.Since(start).Round(100*time.Millisecond))
 	}
 	time.Sleep(time.Until(began.Add(s.cycle - slot)))
+	ledger.checkEndpoints()
 	ledger.awaitWrites()
 	ledger.stop()
+	s.ledger = nil
 	s.restoreRoles()
-	s.finishExport()
+	for _, export := range s.exports {
+		s.finishExport(export)
+	}
 	s.checkLedgers(number+1 < s.cycles)
 	s.removeLostWrites()
-	s.noteBackups()
+	s.checkBackups()
 	s.logProblems()
 	if late := time.Since(began) - s.cycle; late > 0 {
 		s.logf("the cycle has ended %v late", late.Round(time.Second))
@@ -240,20 +246,8 @@ func (s *soak) runCycle(number int) {
 	time.Sleep(time.Until(began.Add(s.cycle)))
 }
 
-// checkEvents requires that each planned event has happened, and that the jobs have caused the work that they are meant to cause.
-func (s *soak) checkEvents() {
-	planned := map[string]int{soakExportCompared: s.cycles}
-	for number := range s.cycles {
-		for _, event := range soakEvents(number) {
-			planned[event.name]++
-		}
-	}
-	for name, count := range planned {
-		if s.events[name] != count {
-			s.t.Errorf("%q has happened %d times instead of %d", name, s.events[name], count)
-		}
-	}
-	s.logf("events: %v", s.events)
+// checkCounters requires that the jobs have caused the work that they are meant to cause.
+func (s *soak) checkCounters() {
 	primary, replica := s.groups[0].active[0], s.groups[0].active[1]
 	for counter, n := range map[string]*soakNode{
 		"atoll_namespace_evicted_keys_total": primary, "atoll_namespace_expired_keys_total": primary,

@@ -21,7 +21,7 @@ const (
 	soakSamplesPerCycle = 60
 	soakMiB             = 1 << 20
 
-	// The subjects of samples that are no nodes.
+	// The subjects of samples that are not nodes.
 	soakClients, soakDestination = "clients", "backups"
 	// soakCPU names samples that are only printed.
 	soakCPU = "CPU %"

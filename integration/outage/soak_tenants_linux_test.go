@@ -20,11 +20,15 @@ const (
 	// The soakLargeTenants most popular tenants have collections that are too large to be packed into one row.
 	soakLargeTenants               = 28
 	soakLargeSlots, soakSmallSlots = 400, 16
-	// The ranks of two tenants with a kind of their own.
-	soakExportedRank, soakThrottledRank = 1, 6
+	// The ranks of the tenants with a kind of their own. Each group has an exported tenant.
+	soakExportedRank1, soakExportedRank2, soakThrottledRank = 4, 1, 6
 
 	// soakJobsPerRecorded is the number of the applications' jobs for each request that the ledger records.
 	soakJobsPerRecorded = 6
+	// A burst has 500 requests a second. It has soakBurstMargin of them before an event, and as many after it.
+	soakBurstMargin = 50
+	// soakBurstMax bounds the requests of a burst, each of which holds a connection while its group has no primary.
+	soakBurstMax = 400
 	// soakViolationsShown bounds the output of one cycle.
 	soakViolationsShown = 10
 )
@@ -78,7 +82,8 @@ func (s *soak) createTenants() {
 		}
 		s.tenants = append(s.tenants, tenant)
 	}
-	s.tenants[soakExportedRank].kind = soakExported
+	s.tenants[soakExportedRank1].kind = soakExported
+	s.tenants[soakExportedRank2].kind = soakExported
 	s.tenants[soakThrottledRank].kind = soakThrottled
 	cluster.Must(s.t, s.forEachTenant(s.createNamespace))
 	s.logf("created %d namespaces", len(s.tenants))
@@ -122,10 +127,11 @@ func (s *soak) throttle(limit string) {
 
 // soakLedger is the recorded load of one cycle.
 type soakLedger struct {
-	soak  *soak
-	load  *workload.Load
-	began time.Time
-	stop  func() // Waits for the pending requests.
+	soak      *soak
+	load      *workload.Load
+	endpoints []workload.Endpoint
+	began     time.Time
+	stop      func() // Waits for the pending requests.
 }
 
 // startLedger sends requests through every port of every data node. Each tenant has a turn in the rotation, and the popular ones many.
@@ -147,12 +153,58 @@ func (s *soak) startLedger(cycle int) *soakLedger {
 	var running sync.WaitGroup
 	running.Go(func() { load.Run(ctx, soakJobsPerRecorded*soakJobPause()) })
 	stopClosing := retry.Every(ctx, 2*time.Second, load.CloseIdle) // Otherwise each tenant would keep a connection to each port.
-	return &soakLedger{soak: s, load: load, began: time.Now(), stop: func() {
+	return &soakLedger{soak: s, load: load, endpoints: endpoints, began: time.Now(), stop: func() {
 		cancel()
 		running.Wait()
 		stopClosing()
 		load.Close()
 	}}
+}
+
+// burstAcross runs an event amid a burst of recorded requests, because the steady load would rarely have a write in flight. The burst
+// goes to one tenant of each durability from the weakest on, through the group's active nodes. It thus needs few new connections, whose
+// cost could make a switchover time out.
+func (s *soak) burstAcross(g *soakGroup, weakest workload.Durability, event func()) {
+	if s.ledger == nil { // The roles are being restored between two cycles.
+		event()
+		return
+	}
+	var tenants []*workload.Tenant
+	for durability := weakest; durability <= workload.Durable; durability++ {
+		rank := slices.IndexFunc(s.tenants, func(t *soakTenant) bool { return t.group == g && t.Durability == durability && t.kind != soakThrottled })
+		tenants = append(tenants, s.tenants[rank].Tenant)
+	}
+	var endpoints []workload.Endpoint
+	for _, n := range g.active {
+		endpoints = append(endpoints, workload.Endpoint{Node: n.id, Addr: n.RESPAddr})
+	}
+	load := s.ledger.load
+	load.SetEndpoints(endpoints)
+	defer load.SetEndpoints(s.ledger.endpoints)
+	load.Burst(soakBurstMargin, tenants...)
+	var ended atomic.Bool
+	var burst sync.WaitGroup
+	defer burst.Wait()
+	defer ended.Store(true)
+	burst.Go(func() {
+		for sent := 2 * soakBurstMargin; sent < soakBurstMax && !ended.Load(); sent += len(tenants) {
+			load.Burst(len(tenants), tenants...)
+		}
+		load.Burst(soakBurstMargin, tenants...)
+	})
+	event()
+}
+
+// checkEndpoints requires that each port accepts a new client's write to each group. The applications would just connect to another node.
+func (l *soakLedger) checkEndpoints() {
+	l.load.CloseIdle()
+	for _, export := range l.soak.exports { // These tenants stay in their groups.
+		for _, e := range l.endpoints {
+			if err := workload.Within(soakWait, func() error { return l.load.Write(export.tenant.Tenant, e) }); err != nil {
+				l.soak.t.Fatalf("%v accepts no write of %s: %v", e, export.tenant.Name, err)
+			}
+		}
+	}
 }
 
 // awaitWrites makes sure that each tenant has an acknowledged write in this cycle, so that no check passes for lack of input.

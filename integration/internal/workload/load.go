@@ -79,6 +79,13 @@ func (l *Load) Burst(count int, tenants ...*Tenant) {
 	}
 }
 
+// Write sends a write to a register, and returns an error unless it is acknowledged.
+func (l *Load) Write(t *Tenant, via Endpoint) error {
+	write := l.begin(t, rowOf(appendWord), via)
+	l.attempt(t, rowOf(appendWord), write)
+	return write.err
+}
+
 // WriteThenRead starts a write to a register. Once that has succeeded, it reads the register through each of the readers.
 func (l *Load) WriteThenRead(t *Tenant, writer Endpoint, readers []Endpoint) {
 	l.requests.Go(func() {

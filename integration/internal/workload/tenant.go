@@ -33,16 +33,20 @@ type Tenant struct {
 // NewTenant writes the fixed data into an empty namespace, and waits until every endpoint has it.
 func NewTenant(name, token string, durability Durability, endpoints []Endpoint, limit time.Duration) (*Tenant, error) {
 	t := &Tenant{Name: name, Token: token, Durability: durability, Replicas: usualReplicas, lastRead: map[string]string{}, progress: Progress{Name: name}}
-	err := Within(limit, func() error {
-		_, err := doOnce(endpoints[0], token, limit, fixedData(name)...)
-		return err
-	})
-	if err != nil {
+	if err := t.doWithRetries(endpoints[0], limit, fixedData(name)...); err != nil {
 		return nil, fmt.Errorf("write the fixed data of %s: %w", name, err)
 	}
 	s, err := t.agreedState(endpoints, limit)
 	t.fixedDigest = s.fixedDigest
 	return t, err
+}
+
+// doWithRetries repeats commands that are not recorded until all succeed, for up to limit.
+func (t *Tenant) doWithRetries(e Endpoint, limit time.Duration, commands ...command) error {
+	return Within(limit, func() error {
+		_, err := doOnce(e, t.Token, limit, commands...)
+		return err
+	})
 }
 
 // fixedData returns commands that write keys of several types. They also leave deleted and flushed rows, which moves must handle.
@@ -64,11 +68,7 @@ func fixedData(name string) []command {
 
 // Persist removes the expiry time from the fixed data, so that the volatile eviction policies leave all checked keys alone.
 func (t *Tenant) Persist(endpoints []Endpoint, limit time.Duration) error {
-	err := Within(limit, func() error {
-		_, err := doOnce(endpoints[0], t.Token, limit, command{"SELECT", fixedDB}, command{"PERSIST", "hash"})
-		return err
-	})
-	if err != nil {
+	if err := t.doWithRetries(endpoints[0], limit, command{"SELECT", fixedDB}, command{"PERSIST", "hash"}); err != nil {
 		return fmt.Errorf("persist the fixed data of %s: %w", t.Name, err)
 	}
 	s, err := t.agreedState(endpoints, limit)
@@ -91,10 +91,7 @@ func (t *Tenant) Reset(endpoints []Endpoint, limit time.Duration) error {
 			del = append(del, oncePrefix+o.id)
 		}
 	}
-	err := Within(limit, func() error {
-		_, err := doOnce(endpoints[0], t.Token, limit, del)
-		return err
-	})
+	err := t.doWithRetries(endpoints[0], limit, del)
 	if err != nil {
 		return fmt.Errorf("reset %s: %w", t.Name, err)
 	}
