@@ -17,7 +17,8 @@ import (
 type lifeCredential struct {
 	name   string
 	expiry time.Time
-	works  func() bool // It fails the test if the answer is neither an acceptance nor a refusal of the secret.
+	nodes  []*cluster.Process          // Those that accept it.
+	works  func(*cluster.Process) bool // It fails the test if the answer is neither an acceptance nor a refusal of the secret.
 }
 
 // lifeCredentials holds the credentials that the operator made at the start.
@@ -25,6 +26,7 @@ type lifeCredentials struct {
 	t       *testing.T
 	regions *cluster.Regions
 	list    []lifeCredential
+	turn    int // The number of calls of check.
 }
 
 func newLifeCredentials(t *testing.T, regions *cluster.Regions, began time.Time) *lifeCredentials {
@@ -45,7 +47,8 @@ func newLifeCredentials(t *testing.T, regions *cluster.Regions, began time.Time)
 
 	expiry := after(180)
 	secret := create("__namespace", adminapi.CreateToken{Role: "admin", ExpiresAt: &expiry}).Secret
-	c.list = append(c.list, lifeCredential{"the admin token for 180 days", expiry, func() bool { return c.adminAccepts(secret) }})
+	works := func(p *cluster.Process) bool { return c.adminAccepts(p, secret) }
+	c.list = append(c.list, lifeCredential{"the admin token for 180 days", expiry, regions.Metas, works})
 
 	old := create(lifeNamespace, adminapi.CreateToken{})
 	overlap := 80*oneDay + time.Hour
@@ -59,20 +62,18 @@ func newLifeCredentials(t *testing.T, regions *cluster.Regions, began time.Time)
 // addTenantToken adds a token, which each data node of both regions must judge alike.
 func (c *lifeCredentials) addTenantToken(name, secret string, expiry time.Time) {
 	nodes := slices.Concat(c.regions.East.Data(), c.regions.West.Data())
-	turn := 0
-	works := func() bool {
-		turn++ // One node at a time, because a node delays its refusals after many.
-		reply := nodes[turn%len(nodes)].Reply(secret, "PING")
+	works := func(p *cluster.Process) bool {
+		reply := p.Reply(secret, "PING")
 		if reply != "PONG" && !strings.HasPrefix(reply, "WRONGPASS") {
 			c.t.Fatalf("%s gets the answer %s", name, reply)
 		}
 		return reply == "PONG"
 	}
-	c.list = append(c.list, lifeCredential{name, expiry, works})
+	c.list = append(c.list, lifeCredential{name, expiry, nodes, works})
 }
 
-func (c *lifeCredentials) adminAccepts(secret string) bool {
-	client, err := cluster.NewAdminClient(c.regions.Metas[0].HTTPAddr, secret)
+func (c *lifeCredentials) adminAccepts(p *cluster.Process, secret string) bool {
+	client, err := cluster.NewAdminClient(p.HTTPAddr, secret)
 	cluster.Must(c.t, err)
 	defer client.Close()
 	_, err = client.Nodes(c.t.Context())
@@ -94,15 +95,33 @@ func (c *lifeCredentials) expiriesBefore(end time.Time) (expiries []time.Time) {
 	return expiries
 }
 
+// check tries each credential on one node, and on the next node in the next call. A node delays its refusals after many.
 func (c *lifeCredentials) check() {
+	c.turn++
 	for _, credential := range c.list {
-		left := time.Until(credential.expiry)
-		works := credential.works()
-		if works && left <= 0 {
-			c.t.Errorf("%s still works %v after its expiry", credential.name, -left)
+		c.checkOn(credential.nodes[c.turn%len(credential.nodes)], credential)
+	}
+}
+
+// checkExpiring tries the credentials with the given expiry on every node.
+func (c *lifeCredentials) checkExpiring(expiry time.Time) {
+	for _, credential := range c.list {
+		if !credential.expiry.Equal(expiry) {
+			continue
 		}
-		if !works && left > 0 {
-			c.t.Errorf("%s is refused %v before its expiry", credential.name, left)
+		for _, p := range credential.nodes {
+			c.checkOn(p, credential)
 		}
+	}
+}
+
+func (c *lifeCredentials) checkOn(p *cluster.Process, credential lifeCredential) {
+	left := time.Until(credential.expiry)
+	works := credential.works(p)
+	if works && left <= 0 {
+		c.t.Errorf("%s still works on %s %v after its expiry", credential.name, p.Computer.Name, -left)
+	}
+	if !works && left > 0 {
+		c.t.Errorf("%s is refused on %s %v before its expiry", credential.name, p.Computer.Name, left)
 	}
 }

@@ -23,7 +23,7 @@ const (
 	lifeValueBytes = 64 << 10
 )
 
-// lifeTenant is an application whose data has a level size, except for a list with a small entry for each round of its work.
+// lifeTenant is an application whose data has a constant size, except for a list with a small entry for each round of its work.
 type lifeTenant struct {
 	t       *testing.T
 	regions *cluster.Regions

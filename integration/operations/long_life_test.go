@@ -18,6 +18,8 @@ import (
 const (
 	oneDay   = 24 * time.Hour
 	lifeDays = 400
+	// lifeFirstRebootDay is the day on which the first node reboots.
+	lifeFirstRebootDay = 300
 )
 
 var lifeStepDays = flag.Int("life.step", 1, "days in a step of TestLongLife: 1, 2, 5 or 10")
@@ -28,7 +30,8 @@ var lifeStepDays = flag.Int("life.step", 1, "days in a step of TestLongLife: 1, 
 // The clock moves in steps (simtest.Skip), and the cluster runs for some seconds after each. A step moves the wall clock, the monotonic
 // clock and the uptime alike. So the product's own timers start each renewal, backup and deletion, and the retention clock counts the
 // step as running time. To the nodes a step is also a pause of all machines, after which leases have expired. The steps are a day long,
-// but at the start and at the end they are as short as the interval of backups, so that retention has several of a day to choose from.
+// but at the start and at the end they are as short as the interval of backups, so that retention has several backups from one day to
+// choose from.
 //
 // What has a lifetime, and where it is checked:
 //
@@ -36,11 +39,12 @@ var lifeStepDays = flag.Int("life.step", 1, "days in a step of TestLongLife: 1, 
 //   - Tenants' and admins' tokens, and a rotation's overlap: long_life_credentials_test.go.
 //   - Keys, hash fields, samples of time series, flushed data and deleted namespaces: long_life_tenant_test.go.
 //   - Backups and their archived log: long_life_backups_test.go.
-//   - Scheduled saves, the log, the objects of backups and goroutines: long_life_growth_test.go.
+//   - Scheduled saves, the log, the objects of backups, past usage and goroutines: long_life_growth_test.go.
 //
 // Uptimes pass 2^32 milliseconds. TestLongAbsence has join tokens, and a node whose certificate expires. Sign-ins last an hour, which is
-// less than a step. The certificate authority lasts ten years. The audit log, idempotency records, past names, past usage and Raft's log
-// are bounded by counts that this cluster doesn't reach, so this test doesn't check them. The simulation has no step of the wall clock alone.
+// less than a step. The certificate authority lasts ten years. The audit log, idempotency records, past names, the record of elections
+// and Raft's log are bounded by counts that this cluster doesn't reach, so this test doesn't check them. The simulation has no
+// step of the wall clock alone.
 func TestLongLife(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -69,6 +73,7 @@ func TestLongLife(t *testing.T) {
 		l.certificates.checkRenewalCounts(end)
 		l.backups.checkRestores(l.tenant)
 		l.growth.check()
+		checkPastUsageBounds(t, l.nodes())
 	})
 }
 
@@ -116,9 +121,9 @@ func (l *longLife) stepTo(age time.Duration) {
 	for _, expiry := range l.credentials.expiriesBefore(target) {
 		simtest.Skip(l.t, time.Until(expiry)-recoveryTime)
 		time.Sleep(recoveryTime - time.Second)
-		l.credentials.check()
+		l.credentials.checkExpiring(expiry)
 		time.Sleep(time.Until(expiry))
-		l.credentials.check()
+		l.credentials.checkExpiring(expiry)
 	}
 	simtest.Skip(l.t, time.Until(target))
 	cluster.Logf("the cluster's age is %d days and %v", age/oneDay, age%oneDay)
@@ -136,7 +141,12 @@ func (l *longLife) checkStep() {
 // endDay does what happens on some days only.
 func (l *longLife) endDay(day int) {
 	if day < lifeDays { // The last day has more steps, and so more writes.
-		l.growth.measure(day)
+		info, err := l.backups.admin.Cluster(l.t.Context())
+		cluster.Must(l.t, err)
+		l.growth.measure(day, info.Term)
+	}
+	if day == lifeFirstRebootDay {
+		l.growth.checkGoroutines()
 	}
 	if day%60 == 0 {
 		l.certificates.replaceClientFiles()
@@ -144,8 +154,8 @@ func (l *longLife) endDay(day int) {
 	if day%200 == 100 {
 		l.backups.checkRestores(l.tenant)
 	}
-	// Each node reboots once, from day 300 on.
-	if i := (day - 300) / 20; day >= 300 && day%20 == 0 && i < len(l.nodes()) {
+	// Each node reboots once.
+	if i := (day - lifeFirstRebootDay) / 20; day >= lifeFirstRebootDay && day%20 == 0 && i < len(l.nodes()) {
 		node := l.nodes()[i]
 		node.CutPower()
 		node.Start()

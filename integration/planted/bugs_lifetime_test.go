@@ -10,6 +10,12 @@ var lifetimeBugs = []bug{
 	{"lifetime/token", "the admin API accepts an expired token", longLifeTest, "after its expiry", []edit{
 		{"metadata/admin/authentication.go", `token.ExpiresMs <= a.Now().UnixMilli() {`, `token.ExpiresMs <= a.Now().UnixMilli() && !planted {`},
 	}},
+	{"lifetime/goroutines", "each backup leaves a goroutine behind", longLifeTest, "the goroutines have grown", []edit{
+		{"datanode/internal/backupjob/scheduler.go", `p := new(backup.Progress)`, `p := new(backup.Progress)
+	if planted {
+		go func() { <-ctx.Done() }()
+	}`},
+	}},
 	{"lifetime/backups", "one daily backup too few is retained", longLifeTest, "the retained backups are", []edit{
 		{"datanode/backup/retention.go", `len(days) < k.Daily`, `len(days) < k.Daily && !(planted && len(days) == k.Daily-1)`},
 	}},
