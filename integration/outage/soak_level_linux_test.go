@@ -16,8 +16,8 @@ type soakGauge struct {
 
 // The gauges. In an hour, each data node applies over a hundred thousand writes, and accepts over ten thousand connections.
 var (
-	// The smallest heap of a window is the live heap, without the sawtooth of the collector. The slack is one write buffer.
-	soakHeap = soakGauge{name: "heap MiB", reduce: slices.Min[[]float64], share: 0.05, slack: 4}
+	// Each sample is the live heap at the last collection. It varies with the write buffers, and the slack is one of them.
+	soakHeap = soakGauge{name: "heap MiB", reduce: medianOf, share: 0.05, slack: 4}
 	// Resident memory also shows leaks outside the heap. It is about twice the live heap, and the runtime returns free pages at its own pace.
 	soakResident = soakGauge{name: "resident MiB", reduce: medianOf, share: 0.10, slack: 8}
 	// Goroutines and files follow the number of connections, which the clients spread over the nodes at random. The bounds are about
@@ -67,11 +67,11 @@ func TestSoakLevel(t *testing.T) {
 	}{
 		{"constant", soakGoroutines, func(float64) float64 { return 300 }, true},
 		{"shrinking", soakDisk, func(m float64) float64 { return 200 - m }, true},
-		{"collections", soakHeap, func(m float64) float64 { return 60 + 60*sawtooth(m, 1.9) }, true},
+		{"flushes", soakHeap, func(m float64) float64 { return 30 + 8*sawtooth(m, 1.9) }, true},
 		{"compactions", soakDisk, func(m float64) float64 { return 100 + 50*sawtooth(m, 7) }, true},
 		{"a slow last window", soakP99, func(m float64) float64 { return 5 + inWindow(m, 5, 100) }, true},
 		{"a stall in each window", soakP99, func(m float64) float64 { return 5 + 4000*math.Floor(sawtooth(m, 10)+0.05) }, true},
-		{"10 MiB an hour below collections", soakHeap, func(m float64) float64 { return 60 + m/6 + 60*sawtooth(m, 1.9) }, false},
+		{"10 MiB an hour below flushes", soakHeap, func(m float64) float64 { return 30 + m/6 + 8*sawtooth(m, 1.9) }, false},
 		{"1 MiB a minute below compactions", soakDisk, func(m float64) float64 { return 100 + m + 50*sawtooth(m, 7) }, false},
 		{"a leak behind a large first window", soakResident, func(m float64) float64 { return 150 + m + inWindow(m, 0, 100) }, false},
 		{"two goroutines in each cycle", soakGoroutines, func(m float64) float64 { return 60 + 2*math.Floor(m/10) }, false},

@@ -69,7 +69,9 @@ func (m *soakSampler) run(ctx context.Context) {
 			if err != nil { // The node is down. checkLevels requires enough samples.
 				continue
 			}
-			m.add(n.id, soakHeap.name, metrics["go_memstats_heap_alloc_bytes"]/soakMiB)
+			// The collector's goal is the live heap, with the stacks and globals, plus GOGC percent.
+			liveBytes := metrics["go_memstats_next_gc_bytes"] / (1 + metrics["go_gc_gogc_percent"]/100)
+			m.add(n.id, soakHeap.name, liveBytes/soakMiB)
 			m.add(n.id, soakResident.name, metrics["process_resident_memory_bytes"]/soakMiB)
 			if count, err := n.countGoroutines(ctx); err == nil {
 				m.add(n.id, soakGoroutines.name, count)
