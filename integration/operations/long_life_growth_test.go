@@ -6,7 +6,7 @@ import (
 	"io/fs"
 	"maps"
 	"path/filepath"
-	"runtime"
+	"runtime/pprof"
 	"slices"
 	"strings"
 	"testing"
@@ -19,7 +19,7 @@ const (
 	// growthPercentMax is how much the peak of a size may rise from the first half of the test to the second. A steady leak exceeds it
 	// if it adds more in half of the test than the size has without the leak.
 	growthPercentMax = 50
-	// goroutineGrowthMax is how many goroutines all nodes together may gain in 200 days.
+	// goroutineGrowthMax is how many goroutines of each kind all nodes together may gain.
 	goroutineGrowthMax = 5
 	// electionBytes is what an election adds to the metadata, which records the last 1,024 of them (lineage.SegmentsMax). Each step causes
 	// an election, so the metadata grows throughout the test.
@@ -33,11 +33,11 @@ type lifeGrowth struct {
 	peaks [2]map[string]int64 // Of each half of the test.
 	terms [2]uint64           // The Raft term at the end of each half.
 
-	goroutines []int // At the end of each step of a day or more.
+	goroutines map[string][]int // By their kind, with a count for each call of measure.
 }
 
 func newLifeGrowth(t *testing.T, nodes []*cluster.Process, backups string) *lifeGrowth {
-	g := &lifeGrowth{t: t, dirs: map[string]string{}, peaks: [2]map[string]int64{{}, {}}}
+	g := &lifeGrowth{t: t, dirs: map[string]string{}, peaks: [2]map[string]int64{{}, {}}, goroutines: map[string][]int{}}
 	for _, dir := range []string{"backups", "log", "metadata", "saves", "tables"} {
 		g.dirs["the destination's "+dir] = filepath.Join(backups, dir)
 	}
@@ -57,7 +57,9 @@ func (g *lifeGrowth) measure(day int, term uint64) {
 	g.terms[half] = term
 	peaks := g.peaks[half]
 	record := func(name string, size int64) { peaks[name] = max(peaks[name], size) }
-	g.goroutines = append(g.goroutines, runtime.NumGoroutine())
+	for kind, count := range countGoroutines(g.t) {
+		g.goroutines[kind] = append(g.goroutines[kind], count)
+	}
 	for name, dir := range g.dirs {
 		files, bytes, err := treeSize(dir)
 		cluster.Must(g.t, err)
@@ -85,14 +87,37 @@ func treeSize(dir string) (files, bytes int64, err error) {
 	return files, bytes, err
 }
 
-// checkGoroutines compares the first third of the counts so far with the last third. The smallest count of each leaves out the work
-// in progress. It must be called before the first reboot, because the goroutines of a simulated process outlast a power cut.
+// countGoroutines counts the goroutines of the connections between nodes apart from the others. Their number varies by about 40 with
+// the outcome of each election, which would hide a small leak elsewhere.
+func countGoroutines(t *testing.T) map[string]int {
+	var profile strings.Builder
+	cluster.Must(t, pprof.Lookup("goroutine").WriteTo(&profile, 1))
+	_, stacks, _ := strings.Cut(profile.String(), "\n")
+	counts := map[string]int{}
+	for stack := range strings.SplitSeq(strings.TrimSpace(stacks), "\n\n") {
+		var count int
+		_, err := fmt.Sscan(stack, &count)
+		cluster.Must(t, err)
+		if strings.Contains(stack, "google.golang.org/grpc") || strings.Contains(stack, "(*NetworkTransport).handleConn") {
+			counts["connections' goroutines"] += count
+		} else {
+			counts["other goroutines"] += count
+		}
+	}
+	return counts
+}
+
+// checkGoroutines requires that the last third of the counts so far comes back to the median of the first third. It must be called
+// before the first reboot, because the goroutines of a simulated process outlast a power cut.
 func (g *lifeGrowth) checkGoroutines() {
-	third := len(g.goroutines) / 3
-	early, late := slices.Min(g.goroutines[:third]), slices.Min(g.goroutines[2*third:])
-	g.t.Logf("goroutines: at least %d in the first third, and %d in the last", early, late)
-	if late > early+goroutineGrowthMax {
-		g.t.Errorf("the goroutines have grown from %d to %d: %v", early, late, g.goroutines)
+	for kind, counts := range g.goroutines {
+		third := len(counts) / 3
+		early := slices.Sorted(slices.Values(counts[:third]))[third/2]
+		late := slices.Min(counts[2*third:])
+		g.t.Logf("%s: usually %d in the first third, and at least %d in the last", kind, early, late)
+		if late > early+goroutineGrowthMax {
+			g.t.Errorf("the %s have grown from %d to %d: %v", kind, early, late, counts)
+		}
 	}
 }
 
@@ -119,8 +144,8 @@ func checkPastUsageBounds(t *testing.T, nodes []*cluster.Process) {
 	}
 }
 
-// addedByElections returns the most that the elections of the second half have added to a size. It matters only in the directories
-// whose files are mostly copies of the metadata.
+// addedByElections estimates what the elections of the second half have added to a size, as if each file had their record once. It
+// matters only in the directories that have copies of the metadata and little else.
 func (g *lifeGrowth) addedByElections(name string) int64 {
 	dir := strings.TrimPrefix(name, "bytes in ")
 	if dir != "the destination's metadata" && dir != "the destination's saves" {

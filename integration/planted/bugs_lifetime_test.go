@@ -9,8 +9,9 @@ var lifetimeBugs = []bug{
 	}},
 	{"lifetime/token", "the admin API accepts an expired token", longLifeTest, "after its expiry", []edit{
 		{"metadata/admin/authentication.go", `token.ExpiresMs <= a.Now().UnixMilli() {`, `token.ExpiresMs <= a.Now().UnixMilli() && !planted {`},
+		{"raftfsm/proposal_token.go", `token.ExpiresMs <= timeMs {`, `token.ExpiresMs <= timeMs && !planted {`},
 	}},
-	{"lifetime/goroutines", "each backup leaves a goroutine behind", longLifeTest, "the goroutines have grown", []edit{
+	{"lifetime/goroutines", "each backup leaves a goroutine behind", longLifeTest, "the other goroutines have grown", []edit{
 		{"datanode/internal/backupjob/scheduler.go", `p := new(backup.Progress)`, `p := new(backup.Progress)
 	if planted {
 		go func() { <-ctx.Done() }()
