@@ -31,7 +31,10 @@ const (
 	envInstanceDisabled = "AWS_EC2_METADATA_DISABLED"
 )
 
-const tokenBytesMax = 64 << 10
+const (
+	tokenBytesMax = 64 << 10
+	byteOrderMark = "\ufeff"
+)
 
 var regionName = regexp.MustCompile(`^[a-z0-9-]+$`)
 
@@ -72,7 +75,6 @@ func (s *Source) planWebIdentity() (p *plan, err error) {
 	if err != nil {
 		return nil, err
 	}
-	// The provider reads the file too. This read checks it, and tells which text to keep out of errors.
 	p.token, err = s.readToken(envIdentityFile)
 	return p, err
 }
@@ -165,7 +167,7 @@ func parseEndpoint(variable, text string) (*url.URL, error) {
 	return endpoint, nil
 }
 
-// readToken returns the content of the file that a variable names, without surrounding white space.
+// readToken returns the content of the file that a variable names, without a byte order mark and surrounding white space.
 func (s *Source) readToken(variable string) (string, error) {
 	file, err := s.machine.Open(s.getenv(variable))
 	if err != nil {
@@ -176,7 +178,7 @@ func (s *Source) readToken(variable string) (string, error) {
 	if err != nil {
 		return "", tokenFileError(variable, err)
 	}
-	token := strings.TrimSpace(string(data))
+	token := strings.TrimSpace(strings.TrimPrefix(string(data), byteOrderMark))
 	if token == "" || len(data) > tokenBytesMax {
 		return "", fmt.Errorf("the file that %s names must have a token of 1 to %d bytes", variable, tokenBytesMax)
 	}

@@ -105,9 +105,9 @@ func (x *exchange) send(req *http.Request) (*http.Response, error) {
 	if x.kind == Instance && req.Method == http.MethodGet && req.Header.Get(credentials.TokenRequestHeader) == "" {
 		return nil, transientError{errNoSessionToken} // The provider is falling back to IMDSv1.
 	}
-	if x.kind == Container && x.token != "" { // The provider would prefer the token's variable to its file, unlike AWS's SDKs.
-		req = req.Clone(req.Context())
-		req.Header.Set("Authorization", x.token)
+	req, err := x.withToken(req)
+	if err != nil {
+		return nil, err
 	}
 	resp, err := x.transport.RoundTrip(req)
 	if err != nil {
@@ -125,6 +125,28 @@ func (x *exchange) send(req *http.Request) (*http.Response, error) {
 	}
 	resp.Body = io.NopCloser(bytes.NewReader(x.body))
 	return resp, nil
+}
+
+// withToken returns the request with the plan's token in place of the provider's. The provider would send a file's line ending, and
+// would prefer a container token's variable to its file, unlike AWS's SDKs.
+func (x *exchange) withToken(req *http.Request) (*http.Request, error) {
+	if x.token == "" {
+		return req, nil
+	}
+	req = req.Clone(req.Context())
+	if x.kind == Container {
+		req.Header.Set("Authorization", x.token)
+		return req, nil
+	}
+	if err := req.ParseForm(); err != nil {
+		return nil, fmt.Errorf("was not asked, because the request is invalid: %w", err)
+	}
+	req.PostForm.Set("WebIdentityToken", x.token)
+	form := req.PostForm.Encode()
+	req.Body = io.NopCloser(strings.NewReader(form))
+	req.GetBody = nil
+	req.ContentLength = int64(len(form))
+	return req, nil
 }
 
 // connectionError wraps an error of the transport. The provider must still recognize its own deadline in it.

@@ -77,6 +77,18 @@ func TestRenewal(t *testing.T) {
 	})
 }
 
+func TestTokenFileAsEditorsSaveIt(t *testing.T) {
+	eachKind(t, func(t *testing.T, _ awsrole.Kind, cloud *awstest.Cloud, s *awsrole.Source) {
+		for _, before := range []string{"", "\ufeff"} {
+			for _, after := range []string{"\n", "\r\n", " \n\n"} {
+				cloud.SaveToken(before, after)
+				time.Sleep(awstest.Lifetime) // The earlier credentials would hide a refusal.
+				accessKey(t, s)
+			}
+		}
+	})
+}
+
 // A fault is harmless while the credentials last, and doesn't cause a flood of requests. Then the error names it, until it is repaired.
 func TestFaults(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind awsrole.Kind, cloud *awstest.Cloud, s *awsrole.Source) {

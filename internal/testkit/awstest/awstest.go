@@ -117,6 +117,13 @@ func (c *Cloud) RotateToken() {
 	c.check(os.WriteFile(c.tokenFile, []byte(c.token), 0o600))
 }
 
+// SaveToken writes the current token to its file again, with other bytes before and after it.
+func (c *Cloud) SaveToken(before, after string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.check(os.WriteFile(c.tokenFile, []byte(before+c.token+after), 0o600))
+}
+
 // Requests returns the number of requests that the source has received.
 func (c *Cloud) Requests() int {
 	c.mu.Lock()
