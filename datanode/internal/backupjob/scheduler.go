@@ -175,8 +175,15 @@ func (b *Scheduler) recordLogUploadError(destination string, err error) {
 	}
 }
 
+// backupErrorText returns an error as one line for status. Joined errors often have the same cause, which is then given once.
 func backupErrorText(err error) string {
-	text := err.Error()
+	lines := strings.Split(err.Error(), "\n")
+	text := lines[0]
+	for _, line := range lines[1:] {
+		if !strings.HasSuffix(text, line) {
+			text += "; " + line
+		}
+	}
 	return strings.ToValidUTF8(text[:min(len(text), backupErrMax)], "")
 }
 
