@@ -151,7 +151,7 @@ func (b *bucket) addAdvice(err error) error {
 		return permanentError{fmt.Errorf("bucket %s: %w: check the permissions of this node's %s role", b.name, err, b.role.Kind())}
 	case "ExpiredToken", "InvalidToken", "TokenRefreshRequired":
 		if b.role != nil {
-			b.role.RenewNext()
+			b.role.Discard()
 			return fmt.Errorf("bucket %s: %w: check the source of this node's %s role, and this machine's clock", b.name, err, b.role.Kind())
 		}
 	case "AuthorizationHeaderMalformed", "PermanentRedirect":

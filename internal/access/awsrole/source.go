@@ -93,7 +93,15 @@ func (s *Source) RetrieveWithCredContext(*credentials.CredContext) (credentials.
 // IsExpired always reports true, so that an S3 client keeps no copy of its own, and calls Retrieve for each request.
 func (s *Source) IsExpired() bool { return true }
 
-// RenewNext makes the next retrieval ask for new credentials. It is for credentials that the storage has refused. They stay in use if
+// Discard forgets credentials that the storage has called expired or invalid. If their renewal fails, the error then names that cause.
+func (s *Source) Discard() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.current = credentials.Value{}
+	s.renewAt = time.Time{}
+}
+
+// RenewNext makes the next retrieval ask for new credentials, after the storage has denied a request. The current ones stay in use if
 // the renewal fails, because they may only lack one permission.
 func (s *Source) RenewNext() {
 	s.mu.Lock()

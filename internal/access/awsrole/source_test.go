@@ -77,6 +77,25 @@ func TestRenewal(t *testing.T) {
 	})
 }
 
+// While the source is down, credentials survive a denied request, but not the storage's word that they are invalid.
+func TestRefusedCredentials(t *testing.T) {
+	eachKind(t, func(t *testing.T, _ awsrole.Kind, cloud *awstest.Cloud, s *awsrole.Source) {
+		first := accessKey(t, s)
+		s.RenewNext()
+		second := accessKey(t, s)
+		if second == first {
+			t.Error("the credentials were not renewed")
+		}
+		cloud.Break(awstest.Unavailable)
+		s.RenewNext()
+		if accessKey(t, s) != second {
+			t.Error("the credentials were not kept")
+		}
+		s.Discard()
+		wantFailure(t, s, "HTTP 503")
+	})
+}
+
 func TestTokenFileAsEditorsSaveIt(t *testing.T) {
 	eachKind(t, func(t *testing.T, _ awsrole.Kind, cloud *awstest.Cloud, s *awsrole.Source) {
 		for _, before := range []string{"", "\ufeff"} {
