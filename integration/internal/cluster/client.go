@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -88,6 +89,8 @@ func HTTPGet(ctx context.Context, at string) (string, error) {
 type RawClient struct {
 	Conn   net.Conn
 	Reader *bufio.Reader
+	// Timeout bounds a command and its reply. 0 is one minute.
+	Timeout time.Duration
 }
 
 // DialRaw connects to a RESP port.
@@ -98,20 +101,20 @@ func DialRaw(addr string) (*RawClient, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &RawClient{conn, bufio.NewReader(conn)}, nil
+	return &RawClient{Conn: conn, Reader: bufio.NewReader(conn)}, nil
 }
 
 // Close closes the connection.
 func (c *RawClient) Close() { _ = c.Conn.Close() }
 
-// Send writes a command. The command and its reply have a deadline of one minute.
+// Send writes a command. Its Timeout begins then.
 func (c *RawClient) Send(args ...string) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "*%d\r\n", len(args))
 	for _, a := range args {
 		fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(a), a)
 	}
-	_ = c.Conn.SetDeadline(time.Now().Add(time.Minute))
+	_ = c.Conn.SetDeadline(time.Now().Add(cmp.Or(c.Timeout, time.Minute)))
 	_, err := io.WriteString(c.Conn, b.String())
 	return err
 }

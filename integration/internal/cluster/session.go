@@ -90,6 +90,9 @@ func OpenSession(t *testing.T, p *Process, token string) Session {
 	c, err := DialRaw(p.RESPAddr)
 	Must(t, err)
 	t.Cleanup(c.Close)
+	if _, ok := tolerant.Load(t); ok {
+		c.Timeout = 10 * time.Minute // On a busy machine, a command on many keys takes more than the usual minute.
+	}
 	s := Session{c, t}
 	if token != "" {
 		s.Expect("AUTH "+token, "OK")
