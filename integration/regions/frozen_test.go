@@ -85,6 +85,7 @@ func TestPartlyFrozenRegion(t *testing.T) {
 		if count := b.countLines(b.West.All(), "fenced"); count > 0 {
 			b.T.Error("a node was fenced")
 		}
+		time.Sleep(3 * time.Second) // The nodes report to the leader that was just elected.
 		b.run(b.Metas[0], "status --check --ignore metadata_node_down", 0)
 	})
 	simulatePromotion(t, "one follower is asked", promotionLarge, func(b *promotionBed) {
@@ -172,4 +173,17 @@ func TestDryRunAgreesWithPromotion(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A metadata node whose disk hangs while Raft stores an entry never notices that the leader has died. That must not stop a promotion.
+func TestPromotionWithStuckFollower(t *testing.T) {
+	sizetest.LongOnly(t)
+	simulatePromotion(t, "frozen", promotionLarge, func(b *promotionBed) {
+		defer freeze("frozen", b.West.Metas[1])()
+		b.Metas[0].MustCLI("ns", "update", "tenant1", "--label", "stuck=yes")
+		time.Sleep(time.Second) // The entry reaches the standby.
+		b.East.Kill()
+		b.run(b.West.Metas[0], promoteCommand, 0)
+		b.requireWrites(b.West, 0, "first")
+	})
 }

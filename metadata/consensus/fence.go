@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -185,10 +186,24 @@ func (n *Node) Vote() *atollpb.SuccessionVote {
 	vote := &atollpb.SuccessionVote{Node: n.config.NodeID, Incarnation: n.incarnation, Fence: fence.Copy(n.fence.stored.Load())}
 	vote.Fence.Successor = n.Successor()
 	vote.LastTerm, vote.LastIndex = n.logEnd()
-	vote.Leader, _, _ = n.Leader()
+	vote.Leader = n.recentLeader()
 	vote.Claim = n.ClaimOf(n.Committed())
 	vote.LogId = n.LogID() // Last, so that no part of the next log is described under the former id.
 	return vote
+}
+
+// silentHeartbeatsMax is the number of heartbeat timeouts within which a running Raft forgets a silent leader.
+const silentHeartbeatsMax = 3
+
+// recentLeader returns the id of the leader, or "" if there is none or it has fallen silent. Raft forgets a silent leader on its main
+// goroutine, which may be waiting for a hung disk. Heartbeats don't need that goroutine, so the time of the last one stays true.
+func (n *Node) recentLeader() string {
+	id, _, _ := n.Leader()
+	silence := time.Since(n.raft.LastContact())
+	if id != n.config.NodeID && silence > silentHeartbeatsMax*n.raft.ReloadableConfig().HeartbeatTimeout {
+		return ""
+	}
+	return id
 }
 
 // TakeStep takes a step of an attempt, unless the rules of package fence forbid that. Vote shows the outcome. state is nil except for
