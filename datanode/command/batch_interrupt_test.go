@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/exectest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/host/race"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -294,6 +295,9 @@ func TestLargeDumpsTakeSteps(t *testing.T) {
 			do(1, "COPY", "k", "copied")
 			if do(20, "DUMP", "restored") != reply {
 				t.Error("the restored value has another payload")
+			}
+			if race.Enabled { // It makes sync.Pool drop the compressor's tables.
+				return
 			}
 			least := uint64(math.MaxUint64) // The store allocates in the background too.
 			for range 3 {
