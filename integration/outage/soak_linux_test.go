@@ -21,7 +21,7 @@ import (
 var (
 	soakFor     = flag.Duration("soak", 0, "how long the load of TestClusterSoak runs")
 	soakTenants = flag.Int("soak.tenants", 1000, "the number of its tenants")
-	soakRate    = flag.Int("soak.rate", 200, "its applications' jobs per second; the default takes about one of two cores")
+	soakRate    = flag.Int("soak.rate", 200, "its applications' jobs per second; the default takes most of two cores")
 )
 
 const (
@@ -71,6 +71,7 @@ func TestClusterSoak(t *testing.T) {
 	s.scheduleBackups()
 	s.runCycles()
 	s.checkLevels()
+	s.checkAtRest()
 	s.checkCounters()
 	digests := s.checkCopies()
 	s.checkStoredKeys()

@@ -73,10 +73,10 @@ func (m *soakSampler) run(ctx context.Context) {
 			liveBytes := metrics["go_memstats_next_gc_bytes"] / (1 + metrics["go_gc_gogc_percent"]/100)
 			m.add(n.id, soakHeap.name, liveBytes/soakMiB)
 			m.add(n.id, soakResident.name, metrics["process_resident_memory_bytes"]/soakMiB)
-			if count, err := n.countGoroutines(ctx); err == nil {
-				m.add(n.id, soakGoroutines.name, count)
+			if goroutines, err := n.countGoroutines(ctx); err == nil {
+				m.add(n.id, soakGoroutines.name, float64(goroutines.steady))
+				m.add(n.id, soakFiles.name, metrics["process_open_fds"]-float64(goroutines.clientSockets))
 			}
-			m.add(n.id, soakFiles.name, metrics["process_open_fds"])
 			m.add(n.id, soakCPU, 100*max(0, metrics["process_cpu_seconds_total"]-cpuSeconds[n])/elapsed.Seconds())
 			cpuSeconds[n] = metrics["process_cpu_seconds_total"]
 		}
@@ -113,21 +113,6 @@ func (n *soakNode) scrape(ctx context.Context) (map[string]float64, error) {
 		}
 	}
 	return metrics, err
-}
-
-// countGoroutines leaves out the store's loaders. Up to 64 of them start on demand and then stay, so any burst of reads raises their number.
-func (n *soakNode) countGoroutines(ctx context.Context) (total float64, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, replyWait)
-	defer cancel()
-	text, err := cluster.HTTPGet(ctx, "http://"+n.pprof+"/debug/pprof/goroutine?debug=1")
-	_, stacks, _ := strings.Cut(text, "\n")
-	for stack := range strings.SplitSeq(stacks, "\n\n") {
-		var count float64
-		if _, err := fmt.Sscan(stack, &count); err == nil && !strings.Contains(stack, "(*loaderPool).runLoader") {
-			total += count
-		}
-	}
-	return total, err
 }
 
 // diskUse returns the bytes that are allocated to the files below a directory. A file with several links counts once.
