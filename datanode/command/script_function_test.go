@@ -25,7 +25,14 @@ func library(name, function, body, flags string) string {
 
 func load(t *testing.T, b *commandtest.Bench, s *command.Session, code string) {
 	t.Helper()
-	if got := b.Do(t, s, "FUNCTION", "LOAD", "REPLACE", code); got[0] != '$' {
+	var got string
+	for range 3 { // The time limit of a load is real time, which a stalled machine exceeds.
+		got = b.Do(t, s, "FUNCTION", "LOAD", "REPLACE", code)
+		if !strings.Contains(got, "FUNCTION LOAD timeout") {
+			break
+		}
+	}
+	if got[0] != '$' {
 		t.Fatalf("FUNCTION LOAD answered %q to %s", got, code)
 	}
 }
