@@ -10,10 +10,11 @@ import (
 	"github.com/atolldb/atoll/integration/internal/workload"
 )
 
-// grpcClientGoroutines is the number of goroutines of a connected gRPC client. Each is in one of grpcClientFunctions.
-const grpcClientGoroutines = 6
+// grpcClientGoroutines is the number of goroutines that each gRPC client has, even while it is idle.
+const grpcClientGoroutines = 3
 
-var grpcClientFunctions = []string{"(*CallbackSerializer).run", "(*http2Client).reader", "(*http2Client).keepalive", "transport.NewHTTP2Client"}
+// grpcConnectionFunctions name the further goroutines of a client that is connected. Its socket counts as an open file.
+var grpcConnectionFunctions = []string{"(*http2Client).reader", "(*http2Client).keepalive", "transport.NewHTTP2Client"}
 
 // goroutineCounts separates the goroutines whose number must be level from those that come on demand. Chance changes the number of the
 // latter by more than a slow leak would, so checkAtRest judges them instead.
@@ -25,7 +26,7 @@ type goroutineCounts struct {
 	peers int
 }
 
-// countGoroutines doesn't count the store's loaders. Up to 64 of them start on demand and then stay.
+// countGoroutines doesn't count a data node's gRPC connections, or the store's loaders, of which up to 64 start on demand and then stay.
 func (n *soakNode) countGoroutines(ctx context.Context) (counts goroutineCounts, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, replyWait)
 	defer cancel()
@@ -44,7 +45,8 @@ func (n *soakNode) countGoroutines(ctx context.Context) (counts goroutineCounts,
 			if has("resp.(*conn).copyInput") {
 				counts.clientSockets += count
 			}
-		case n.Kind == "data" && slices.ContainsFunc(grpcClientFunctions, has):
+		case n.Kind == "data" && slices.ContainsFunc(grpcConnectionFunctions, has):
+		case n.Kind == "data" && has("(*CallbackSerializer).run"):
 			counts.peers += count
 		default:
 			counts.steady += count
