@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [full, full_clusters, full_faults, seeds, planted, outages, moves, exports, oracle, errors, memory, conservation, upgrade, package, release, compose, pods, fuzz, race, race_commands, race_servers, race_clusters, race_regions, race_faults]
+        stage: [full, full_clusters, full_faults, seeds, planted, outages, moves, exports, oracle, errors, memory, conservation, upgrade, package, release, compose, pods, fuzz, race, race_commands, race_servers, race_migration, race_clusters, race_regions, race_faults]
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     container:
