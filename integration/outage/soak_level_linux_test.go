@@ -20,8 +20,8 @@ var (
 	soakHeap = soakGauge{name: "heap MiB", reduce: medianOf, share: 0.05, slack: 4}
 	// Resident memory also shows leaks outside the heap. It is about twice the live heap, and the runtime returns free pages at its own pace.
 	soakResident = soakGauge{name: "resident MiB", reduce: medianOf, share: 0.10, slack: 8}
-	// Goroutines and files are counted without those that come on demand: see goroutineCounts. The bounds are about what a leak of two
-	// in each cycle adds.
+	// These leave out the goroutines that come on demand and the sockets of handed-off connections: see goroutineCounts. The bounds are
+	// about what a leak of two in each cycle adds.
 	soakGoroutines = soakGauge{name: "goroutines", reduce: medianOf, share: 0.05, slack: 4}
 	soakFiles      = soakGauge{name: "open files", reduce: medianOf, share: 0.05, slack: 4}
 	// After a compaction, the saves pin a second copy of the data for a minute, so the smallest use of a window counts. The share is for
