@@ -25,6 +25,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/host/race"
 )
 
 const (
@@ -94,7 +96,7 @@ func runChild(t *testing.T, dir string) (output []byte, err error) {
 	child := exec.CommandContext(t.Context(), binary, childArgs(t.Name())...)
 	child.Dir = packageDir
 	// Timers of a bubble that fire on two processors at once crash the race detector (see rpc/bubbletest).
-	child.Env = append(os.Environ(), dirVariable+"="+dir, "GOTMPDIR="+dir, "TMPDIR="+dir, "GOMAXPROCS=1", "GOGC=400",
+	child.Env = append(os.Environ(), dirVariable+"="+dir, "GOTMPDIR="+dir, "TMPDIR="+dir, "GOMAXPROCS=1", "GOGC="+childGOGC(),
 		testVariable+"="+t.Name(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 	// The child exits when this pipe is closed, so it doesn't outlive a parent that has timed out.
 	if _, err := child.StdinPipe(); err != nil {
@@ -102,6 +104,15 @@ func runChild(t *testing.T, dir string) (output []byte, err error) {
 	}
 	output, err = child.CombinedOutput()
 	return progressLine.ReplaceAll(output, nil), err
+}
+
+// childGOGC returns the child's setting for the garbage collector. A high one saves processor time. The race detector multiplies
+// the memory that a heap needs, so race builds keep the default: with 400, a single simulation takes up to 9 GB.
+func childGOGC() string {
+	if race.Enabled {
+		return "100"
+	}
+	return "400"
 }
 
 var progressLine = regexp.MustCompile(`(?m)^=== (PAUSE|CONT) .*\n`)
