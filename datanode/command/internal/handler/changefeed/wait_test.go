@@ -133,7 +133,10 @@ func TestChangesChargesItsScans(t *testing.T) {
 	})
 }
 
-// newReaderInDebt returns a reader whose namespace stays past its limit. Its one change follows 20 MiB of a neighbour's writes.
+// neighbourWrites is the number of writes of 1 MiB that newReaderInDebt puts before the reader's change. Each takes one step to scan.
+const neighbourWrites = 20
+
+// newReaderInDebt returns a reader whose namespace stays past its limit. Its one change follows a neighbour's writes.
 // Each reading of the clock counts as step.
 func newReaderInDebt(t *testing.T, step time.Duration) *exectest.FeedReader {
 	o := storetest.Options(t, vfs.NewMem(), "data")
@@ -141,7 +144,7 @@ func newReaderInDebt(t *testing.T, step time.Duration) *exectest.FeedReader {
 	b := commandtest.NewOver(t, storetest.OpenWith(t, o))
 	countClockReads(b, step)
 	r, neighbour := exectest.NewFeedReader(t, b, commandtest.AReadSecret), b.Session(t, commandtest.BWriteSecret)
-	for range 20 {
+	for range neighbourWrites {
 		b.Do(t, neighbour, "SET", "k", strings.Repeat("v", 1<<20))
 	}
 	exectest.Expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET own v", "+OK")
@@ -162,11 +165,13 @@ func TestChangesGoesOnAfterAWait(t *testing.T) {
 	})
 }
 
-// A scan that needs several waits returns after each, so that a client with a timeout still advances.
+// A scan that needs several waits returns after each, so that a client with a timeout still advances. A call takes at least one
+// step. Whether it earns more depends on its place in the namespace's queue, which the Go scheduler decides.
 func TestChangesReturnsBetweenWaits(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		r := newReaderInDebt(t, 50*time.Millisecond)
-		for calls := 1; calls <= 20; calls++ {
+		const steps = neighbourWrites + 1 // The last one reads the reader's own change.
+		for calls := 1; calls <= steps; calls++ {
 			if names, _ := r.Take(r.Send()); len(names) > 0 {
 				if calls == 1 {
 					t.Error("one call has scanned everything")
