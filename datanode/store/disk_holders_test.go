@@ -107,7 +107,8 @@ func TestFillsAndHolders(t *testing.T) {
 	for _, way := range fillWays() {
 		for _, holder := range spaceHolders() {
 			t.Run(way.name+","+holder.name, func(t *testing.T) {
-				if way.name != "ordered" && holder.name != "late-save" {
+				isSlow := way.passes > 0
+				if isSlow || way.name != "ordered" && holder.name != "late-save" {
 					sizetest.LongOnly(t)
 				}
 				bubbletest.Run(t, func(t *testing.T) { newSharedDisk(t, way).run(holder) })
