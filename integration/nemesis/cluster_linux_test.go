@@ -52,6 +52,15 @@ type process struct {
 func (p *process) id() string  { return fmt.Sprintf("%s-%d", p.kind, p.on.number) }
 func (p *process) dir() string { return filepath.Join(p.on.disk, p.kind) }
 
+// logText returns the output of all the process's runs. It is empty before the first start.
+func (p *process) logText() string {
+	text, err := os.ReadFile(p.log)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		p.t.Error(err)
+	}
+	return string(text)
+}
+
 // start starts the process, unless it is already running.
 func (p *process) start() {
 	p.dead.Lock()
@@ -194,7 +203,10 @@ func newCluster(t *testing.T, groups int) *cluster {
 	node := func(m *machine, kind string, args ...string) *process {
 		p := &process{t: t, on: m, kind: kind, program: programtest.Path(t), args: args}
 		p.log = filepath.Join(logs, p.id()+".log")
-		t.Cleanup(p.kill)
+		t.Cleanup(func() {
+			p.kill()
+			programtest.CheckRaces(t, p.logText())
+		})
 		return p
 	}
 	for i, m := range c.machines {

@@ -6,7 +6,6 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,11 +24,7 @@ const (
 // two passes over the data, and at a restart.
 func (c *cluster) checkCopies() {
 	for _, p := range c.data {
-		text, err := os.ReadFile(p.log)
-		if err != nil {
-			c.t.Error(err)
-		}
-		for line := range strings.Lines(string(text)) {
+		for line := range strings.Lines(p.logText()) {
 			if strings.Contains(line, replication.DiffersMessage) {
 				c.t.Errorf("%s: %s", p.id(), line)
 				break

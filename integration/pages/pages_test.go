@@ -400,7 +400,10 @@ func (r *reader) start(line string) *serverRun {
 		r.t.Fatal(err)
 	}
 	r.servers = append(r.servers, s)
-	r.t.Cleanup(func() { _ = s.cmd.Process.Kill() }) // in case the test fails before stopAll
+	r.t.Cleanup(func() {
+		_ = s.cmd.Process.Kill() // in case the test fails before stopAll
+		programtest.CheckRaces(r.t, cluster.ReadText(s.log))
+	})
 	return s
 }
 
