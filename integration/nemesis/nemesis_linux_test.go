@@ -14,6 +14,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/workload"
 	"github.com/atolldb/atoll/internal/base/retry"
+	"github.com/atolldb/atoll/internal/testkit/programtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	auditlog "github.com/atolldb/atoll/rpc/audit"
 )
@@ -141,6 +142,15 @@ func (c *cluster) round(number int, disturb disturbance) {
 	c.checkCopies()
 }
 
+// requestPause returns the mean pause between two requests. The load doesn't wait for replies, so it must stay below what the nodes can
+// serve, which is far less with the race detector.
+func requestPause() time.Duration {
+	if programtest.Race() {
+		return 10 * time.Millisecond
+	}
+	return time.Millisecond
+}
+
 // underLoad runs the clients until the cluster has recovered from the faults, and returns the losses that guarantee P4 permits.
 func (c *cluster) underLoad(number int, tenants []*workload.Tenant, operator *workload.Operator, disturb disturbance) []workload.Exposure {
 	load := workload.NewLoad(*seed+uint64(number), tenants, c.endpoints(), 3*time.Second)
@@ -153,7 +163,7 @@ func (c *cluster) underLoad(number int, tenants []*workload.Tenant, operator *wo
 	}
 	defer stop()
 	lastChange := c.watchPrimary(ctx, &working)
-	working.Go(func() { load.Run(ctx, time.Millisecond) })
+	working.Go(func() { load.Run(ctx, requestPause()) })
 	working.Go(func() {
 		if err := operator.Run(ctx); err != nil {
 			c.t.Error(err)
