@@ -27,9 +27,12 @@ func RunWithSeed(t *testing.T, seed uint64, body func(*testing.T)) {
 	run(t, func(testing.TB) uint64 { return seed }, body)
 }
 
+// enabled reports whether simulations run. They don't in a run that is only about race-built programs.
+func enabled() bool { return !programtest.Race() || race.Enabled }
+
 func run(t *testing.T, seed func(testing.TB) uint64, body func(*testing.T)) {
 	t.Helper()
-	if programtest.Race() && !race.Enabled {
+	if !enabled() {
 		t.Skip("ATOLL_RACE doesn't apply to simulated nodes: they need go test -race")
 	}
 	if packageTiers != nil && !cluster.HasTestFilter() {

@@ -22,8 +22,10 @@ var packageTiers *Tiers
 // Main is like cluster.Main, and applies the tiers to each call of Run. It fails if a simulation of the quick tier is missing.
 func Main(m *testing.M, tiers Tiers) {
 	packageTiers = &tiers
-	for _, name := range tiers.Quick {
-		cluster.RecordCase(name, false)
+	if enabled() {
+		for _, name := range tiers.Quick {
+			cluster.RecordCase(name, false)
+		}
 	}
 	cluster.Main(m)
 }
