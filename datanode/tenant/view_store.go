@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"slices"
+	"sort"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -344,6 +346,12 @@ func (s *Views) retainRecentDeltas(old *View, changes []*Change) {
 	s.ring = s.ring[drop:]
 }
 
+// deltasAfter returns the part of the ring that is newer than revision. The caller holds mu.
+func (s *Views) deltasAfter(revision uint64) []*Change {
+	first := sort.Search(len(s.ring), func(i int) bool { return s.ring[i].Revision > revision })
+	return s.ring[first:]
+}
+
 // ChangesSince returns the changes from revision to the current view, oldest first. These are deltas if they are still in
 // memory, and otherwise one full view. It returns nil if the current view is not newer.
 func (s *Views) ChangesSince(revision uint64) []*Change {
@@ -353,14 +361,8 @@ func (s *Views) ChangesSince(revision uint64) []*Change {
 	if v == nil || v.revision <= revision {
 		return nil
 	}
-	for i, c := range s.ring {
-		if c.Revision <= revision {
-			continue
-		}
-		if c.From <= revision && revision > 0 {
-			return append([]*Change(nil), s.ring[i:]...)
-		}
-		break
+	if deltas := s.deltasAfter(revision); len(deltas) > 0 && deltas[0].From <= revision && revision > 0 {
+		return slices.Clone(deltas)
 	}
 	return []*Change{v.FullChange()}
 }
@@ -387,10 +389,7 @@ func (s *Views) ChangedNamespaces(since *View) (now *View, ids []uint64, ok bool
 	case now.cluster.GetDefaultNamespaceId() != since.cluster.GetDefaultNamespaceId():
 		return now, nil, false
 	}
-	for _, c := range s.ring {
-		if c.Revision <= since.revision {
-			continue
-		}
+	for _, c := range s.deltasAfter(since.revision) {
 		for _, n := range c.namespaces {
 			ids = append(ids, n.ID)
 		}
