@@ -23,6 +23,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/simulation"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/porttest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
@@ -43,7 +44,8 @@ func TestFullCache(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	const limitBytes, valueBytes, neighbourKeys = 8 << 20, 2 << 10, 1000
-	server := cluster.StartServer(t, smallFiles...)
+	metrics := porttest.Addrs(t, 1)[0]
+	server := cluster.StartServer(t, append([]string{"--metrics-addr", metrics}, smallFiles...)...)
 	token := cluster.CreateCache(t, server, adminapi.CreateNamespace{Name: "cache", Eviction: "allkeys-lru"}, "bytes", limitBytes)
 	writer, watcher := server.Redis(token, func(o *redis.Options) { o.PoolSize = cacheWriters }), server.Redis(token)
 	neighbour := server.Redis(cluster.CreateCache(t, server, adminapi.CreateNamespace{Name: "neighbour", Eviction: "allkeys-lru"}, "keys", 2*neighbourKeys))
@@ -77,6 +79,7 @@ func TestFullCache(t *testing.T) {
 		if t.Failed() {
 			return
 		}
+		awaitCompactions(server, metrics)
 		disk = append(disk, treeBytes(t, server.Dir)>>20)
 	}
 
@@ -106,6 +109,18 @@ func TestFullCache(t *testing.T) {
 	if status := server.MustCLI("status"); strings.Contains(status, "namespace_at_limit") {
 		t.Errorf("a full cache is reported as a problem:\n%s", status)
 	}
+}
+
+// awaitCompactions waits until no compaction runs. How far they fall behind the writers depends on the machine.
+func awaitCompactions(p *cluster.Process, metricsAddr string) {
+	p.T.Helper()
+	p.RetryUntil("finishing its compactions", func(ctx context.Context) error {
+		text, err := cluster.HTTPGet(ctx, "http://"+metricsAddr+"/metrics")
+		if err == nil && !strings.Contains(text, "\natoll_pebble_compactions 0\n") {
+			return errors.New("atoll_pebble_compactions is not 0")
+		}
+		return err
+	})
 }
 
 // treeBytes returns the size of all files below a directory that a running node uses.
