@@ -28,11 +28,16 @@ type recoveryCluster struct {
 }
 
 func startRecoveryCluster(t *testing.T, sizes ...int) *recoveryCluster {
+	return startRecoveryClusterWithArgs(t, nil, sizes...)
+}
+
+// startRecoveryClusterWithArgs gives each data node further arguments.
+func startRecoveryClusterWithArgs(t *testing.T, args []string, sizes ...int) *recoveryCluster {
 	first := cluster.StartGroup(t, 0)
 	c := &recoveryCluster{T: t, meta: first.Meta, groups: []*cluster.Group{first, first.Meta.AddGroup(t, 0, nil)}}
 	for i, g := range c.groups {
 		for range sizes[i] {
-			g.Join("--auto-saves-kept", "100", "--backup-log-every", "1s")
+			g.Join(append([]string{"--auto-saves-kept", "100", "--backup-log-every", "1s"}, args...)...)
 		}
 		g.Update(adminapi.UpdateGroup{Failover: new(false), MinInSync: 1})
 	}

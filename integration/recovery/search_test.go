@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/testkit/programtest"
 	"github.com/atolldb/atoll/internal/testkit/searchtest"
 	"github.com/atolldb/atoll/internal/testkit/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
@@ -86,9 +87,15 @@ func TestLargeDropThroughFaults(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.TolerateStalls(t)
-	const batches, batchKeys = 25, 1000
+	const batchKeys = 1000
+	batches := 25
+	var nodeArgs []string
+	if programtest.Race() {
+		// The last step is as large as the memory budget allows. With the default budget, it would come close to its time limit.
+		batches, nodeArgs = 8, []string{"--memory", "512MiB"}
+	}
 	const fill = "for i = 1, ARGV[2] do redis.call('HSET', 'doc:' .. ARGV[1] .. ':' .. i .. string.rep('x', 4000), 'n', i) end return 1"
-	b := &searchBed{recoveryCluster: startRecoveryCluster(t, 2, 2), work: searchtest.Workload{TB: t}}
+	b := &searchBed{recoveryCluster: startRecoveryClusterWithArgs(t, nodeArgs, 2, 2), work: searchtest.Workload{TB: t}}
 	b.connect(b.owner("acme").Primary())
 	b.work.Must("FT.CONFIG", "SET", "DEFAULT_DIALECT", "3")
 	for _, fault := range []func(){func() {}, b.killPrimary, b.move} {
@@ -108,7 +115,7 @@ func TestLargeDropThroughFaults(t *testing.T) {
 		b.client("acme")
 		b.connect(b.owner("acme").Primary())
 		if err != nil || strings.HasPrefix(reply[0], "-MAYBE ") {
-			b.work.Do("FT.DROPINDEX", "i", "DD")
+			t.Log("repeated:", b.work.Do("FT.DROPINDEX", "i", "DD"))
 		}
 		got := slices.Concat(b.work.Must("KEYS", "doc:*"), b.work.Do("FT.INFO", "i"), b.work.Must("FT.CONFIG", "GET", "DEFAULT_DIALECT"))
 		if want := []string{"-Unknown index name", "DEFAULT_DIALECT", "3"}; !slices.Equal(got, want) {
