@@ -52,10 +52,10 @@ type process struct {
 func (p *process) id() string  { return fmt.Sprintf("%s-%d", p.kind, p.on.number) }
 func (p *process) dir() string { return filepath.Join(p.on.disk, p.kind) }
 
-// logText returns the output of all the process's runs. It is empty before the first start.
+// logText returns the output of all the process's runs.
 func (p *process) logText() string {
 	text, err := os.ReadFile(p.log)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err != nil {
 		p.t.Error(err)
 	}
 	return string(text)
