@@ -82,11 +82,12 @@ func (n *Node) registerForwarding(s grpc.ServiceRegistrar) {
 	atollpb.RegisterScriptsServer(s, scriptsync.Server{Syncer: n.forwarding.scripts})
 }
 
-// startForwarding leaves out the handoff service, which the RESP server runs.
+// startForwarding leaves out the handoff service's Run, which the RESP server calls.
 func (n *Node) startForwarding(start startFunc) {
 	start("relay", n.forwarding.relay.Run)
 	start("copy cached scripts", unfailing(n.forwarding.scripts.Run))
 	start("cancel calls to former primaries", unfailing(n.forwarding.client.Run))
+	start("present renewed certificates", unfailing(n.forwarding.handoffs.PresentRenewals))
 }
 
 // openRoute implements command.Config.OpenRoute.

@@ -168,7 +168,7 @@ func outlives(t *testing.T, s *server, conn *grpc.ClientConn, node *Identity, ol
 		node.conns.mu.Lock()
 		defer node.conns.mu.Unlock()
 		for c := range node.conns.open {
-			if c.peer.Authority == sha256.Sum256(old.cert) {
+			if c.peer.Load().Authority == sha256.Sum256(old.cert) {
 				n++
 			}
 		}

@@ -3,9 +3,11 @@ package mtls
 import (
 	"crypto/sha256"
 	"errors"
+	"maps"
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -18,23 +20,49 @@ const CutWait = 2 * time.Second
 // certConn is a connection that is closed when its peer's certificate expires or that certificate's CA is replaced. TLS
 // checks certificates only in the handshake, and connections last for months. The peers then reconnect with renewed
 // certificates. Expiry is detected in Read, which keepalives and heartbeats trigger regularly.
+//
+// Connections between data nodes carry clients' sessions, which don't survive a reconnect. So such a connection continues
+// under the peer's renewed certificate, if the peer has presented that in the handshake of another handoff connection. This
+// gives the peer no new access: it has proved that it holds the same key, so it could connect again with that certificate.
 type certConn struct {
 	net.Conn
-	peer  Peer
+	peer  atomic.Pointer[Peer] // Only changed with conns.mu held. The name and the key never change.
 	now   func() time.Time
 	conns *conns
 }
 
 // PeerNodeID returns the node id in the peer's certificate.
-func (c *certConn) PeerNodeID() string { return c.peer.NodeID }
+func (c *certConn) PeerNodeID() string { return c.peer.Load().NodeID }
 
 // Read implements net.Conn.
 func (c *certConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if err == nil && c.now().After(c.peer.NotAfter) {
+	if err == nil && c.hasExpired() {
 		return 0, errors.Join(errExpired, c.Close())
 	}
 	return n, err
+}
+
+// hasExpired reports whether the peer's certificate has expired, and the peer has presented no renewed one.
+func (c *certConn) hasExpired() bool {
+	now := c.now()
+	if !now.After(c.peer.Load().NotAfter) {
+		return false
+	}
+	c.conns.mu.Lock()
+	defer c.conns.mu.Unlock()
+	c.adoptLatestCertificate()
+	return now.After(c.peer.Load().NotAfter)
+}
+
+// adoptLatestCertificate switches to the latest certificate that the peer has presented for the same key, name and roles.
+// conns.mu must be held.
+func (c *certConn) adoptLatestCertificate() {
+	current := c.peer.Load()
+	latest, found := c.conns.latest[current.KeySHA256]
+	if found && latest.Name.equal(current.Name) {
+		c.peer.Store(&latest)
+	}
 }
 
 // Close implements net.Conn.
@@ -49,24 +77,55 @@ func (c *certConn) Close() error {
 type conns struct {
 	mu   sync.Mutex
 	open map[*certConn]struct{}
+	// latest holds the latest certificate that each data node has presented on a handoff connection, by the SHA-256 of its key.
+	latest map[[sha256.Size]byte]Peer
 }
 
 // track wraps a connection in a certConn and tracks it, so that it is closed when the peer's certificate becomes
 // invalid.
 func (i *Identity) track(conn net.Conn, p Peer) net.Conn {
-	c := &certConn{conn, p, i.now, &i.conns}
+	c := &certConn{Conn: conn, now: i.now, conns: &i.conns}
+	c.peer.Store(&p)
 	i.conns.mu.Lock()
 	defer i.conns.mu.Unlock()
-	if i.conns.open == nil {
-		i.conns.open = map[*certConn]struct{}{}
-	}
 	i.conns.open[c] = struct{}{}
 	return c
 }
 
-// closeSignedBy closes the connections whose peer certificate was signed by one of the given CAs.
+// IsConnectedTo reports whether this process has an open connection to or from a node.
+func (i *Identity) IsConnectedTo(nodeID string) bool {
+	i.conns.mu.Lock()
+	defer i.conns.mu.Unlock()
+	for conn := range i.conns.open {
+		if conn.PeerNodeID() == nodeID {
+			return true
+		}
+	}
+	return false
+}
+
+// recordCertificate remembers a verified certificate, unless the peer has presented one that expires later.
+func (c *conns) recordCertificate(p Peer, now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.latest, func(_ [sha256.Size]byte, known Peer) bool { return now.After(known.NotAfter) })
+	if !p.NotAfter.Before(c.latest[p.KeySHA256].NotAfter) {
+		c.latest[p.KeySHA256] = p
+	}
+}
+
+// closeSignedBy closes the connections whose peer has presented only certificates that one of the given CAs has signed.
 func (c *conns) closeSignedBy(authorities [][sha256.Size]byte) {
-	c.closePeers(func(p Peer) bool { return slices.Contains(authorities, p.Authority) })
+	isDistrusted := func(p Peer) bool { return slices.Contains(authorities, p.Authority) }
+	c.mu.Lock()
+	maps.DeleteFunc(c.latest, func(_ [sha256.Size]byte, known Peer) bool { return isDistrusted(known) })
+	for conn := range c.open {
+		if isDistrusted(*conn.peer.Load()) {
+			conn.adoptLatestCertificate()
+		}
+	}
+	c.mu.Unlock()
+	c.closePeers(isDistrusted)
 }
 
 // closePeers closes the connections to the peers for which match returns true.
@@ -74,7 +133,7 @@ func (c *conns) closePeers(match func(Peer) bool) {
 	var gone []*certConn
 	c.mu.Lock()
 	for conn := range c.open {
-		if match(conn.peer) {
+		if match(*conn.peer.Load()) {
 			gone = append(gone, conn)
 		}
 	}

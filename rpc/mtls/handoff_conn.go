@@ -49,6 +49,7 @@ func (i *Identity) checkHandoffConn(conn *tls.Conn) (net.Conn, error) {
 	case s.NegotiatedProtocol != protoHandoff:
 		return nil, errors.New("the peer didn't negotiate the handoff protocol")
 	}
+	i.conns.recordCertificate(p, i.now())
 	return &HandoffConn{Conn: i.track(conn, p), Peer: p, tls: conn, socket: conn.NetConn().(*nonblock.Conn)}, nil
 }
 

@@ -58,11 +58,15 @@ type material struct {
 
 	endorsement *x509.Certificate   // A certificate in which the previous CA names ca as its successor; nil for the first CA.
 	trusted     []*x509.Certificate // ca, followed by other CAs that are trusted during a CA rotation.
+
+	superseded chan struct{} // Closed when another material becomes the current one.
 }
 
 func newIdentity(dir string) *Identity {
 	i := &Identity{dir: dir, ready: make(chan struct{}), lockouts: make(chan *material, 1), now: time.Now}
 	i.redialers.i = i
+	i.conns.open = map[*certConn]struct{}{}
+	i.conns.latest = map[[sha256.Size]byte]Peer{}
 	return i
 }
 
@@ -197,6 +201,7 @@ func (i *Identity) setCurrent(m *material) {
 	if old == nil {
 		return
 	}
+	close(old.superseded)
 	var gone [][sha256.Size]byte
 	for _, ca := range old.trusted {
 		if !slices.ContainsFunc(m.trusted, ca.Equal) {
@@ -206,6 +211,15 @@ func (i *Identity) setCurrent(m *material) {
 	if len(gone) > 0 {
 		time.AfterFunc(CutWait, func() { i.conns.closeSignedBy(gone) })
 	}
+}
+
+// Changed returns a channel that is closed at the next change of this process's certificate or trusted CAs.
+func (i *Identity) Changed() <-chan struct{} {
+	m := i.current.Load()
+	if m == nil {
+		return i.ready
+	}
+	return m.superseded
 }
 
 // awaitCertificate returns the current certificate. If the process has no certificate yet, it waits until one is installed or ctx
@@ -222,7 +236,7 @@ func (i *Identity) awaitCertificate(ctx context.Context) (*material, error) {
 // parse parses a certificate file. The node's certificate must match the private key and be signed by the CA that
 // follows it. Validity periods are not checked, because an expired certificate still identifies the node.
 func (i *Identity) parse(data []byte) (*material, error) {
-	m := &material{pem: data}
+	m := &material{pem: data, superseded: make(chan struct{})}
 	certs, err := parseCerts(data)
 	if err != nil {
 		return nil, err

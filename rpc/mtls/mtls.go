@@ -62,6 +62,10 @@ type Name struct {
 // Has reports whether the node has a role.
 func (n Name) Has(r Role) bool { return slices.Contains(n.Roles, r) }
 
+func (n Name) equal(other Name) bool {
+	return n.ClusterID == other.ClusterID && n.NodeID == other.NodeID && slices.Equal(n.Roles, other.Roles)
+}
+
 // uris encodes the name as certificate URIs, one per role.
 func (n Name) uris() []*url.URL {
 	var list []*url.URL

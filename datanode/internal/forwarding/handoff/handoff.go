@@ -75,6 +75,8 @@ type Service struct {
 	held      atomic.Int64
 	acceptOwn atomic.Pointer[func(Inbound)]
 	running   sync.WaitGroup // Counts the connections.
+	// firstRenewal is closed when the certificate that the node had at New changes. It is nil without TLS.
+	firstRenewal <-chan struct{}
 
 	mu       sync.Mutex
 	links    map[*Link]struct{}
@@ -86,13 +88,17 @@ type Service struct {
 
 // New returns a Service. Run must be running while its links are in use, and the caller must call Close.
 func New(c Config) *Service {
-	return &Service{
+	s := &Service{
 		cfg:      c,
 		links:    make(map[*Link]struct{}),
 		dialed:   make(map[string]*dialedConn),
 		conns:    make(map[*multiplex.Conn]struct{}),
 		failures: make(map[string]failureSpan),
 	}
+	if c.Identity != nil {
+		s.firstRenewal = c.Identity.Changed()
+	}
+	return s
 }
 
 // BufferedBytes returns the size of the buffers for all streams' unread input, in bytes. s may be nil.

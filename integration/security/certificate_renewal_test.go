@@ -1,0 +1,70 @@
+package security
+
+import (
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/internal/simulation"
+	"github.com/atolldb/atoll/internal/testkit/simtest"
+	"github.com/atolldb/atoll/internal/testkit/sizetest"
+	"github.com/atolldb/atoll/rpc/mtls"
+)
+
+// skipDays moves the clock, and gives the nodes time to renew the certificates that are due.
+func skipDays(t *testing.T, days int) {
+	simtest.Skip(t, time.Duration(days)*24*time.Hour)
+	time.Sleep(30 * time.Second)
+}
+
+// Sessions that span two nodes outlast the certificates with which the nodes have connected. A certificate is valid for 90 days, and is
+// renewed after 60.
+func TestSessionsOutlastCertificates(t *testing.T) {
+	sizetest.MediumOrLong(t)
+	t.Parallel()
+	replaceTwice := func(_ *testing.T, admin *cluster.Process) {
+		for range 2 {
+			replaceAuthority(admin)
+			time.Sleep(2 * mtls.CutWait)
+		}
+	}
+	skip := func(steps ...int) func(*testing.T, *cluster.Process) {
+		return func(t *testing.T, _ *cluster.Process) {
+			for _, days := range steps {
+				skipDays(t, days)
+			}
+		}
+	}
+	for name, c := range map[string]struct {
+		primaryAgeDays int // When the replica joins.
+		change         func(t *testing.T, admin *cluster.Process)
+	}{
+		"the authority is replaced twice":        {1, replaceTwice},
+		"both certificates expire twice":         {1, skip(61, 31, 31, 31)},
+		"only the primary's certificate expires": {40, skip(21, 31)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			simulation.Run(t, func(t *testing.T) {
+				g := cluster.StartBalancedGroup(t, 1)
+				skipDays(t, c.primaryAgeDays)
+				replica := g.JoinWithBalancerAddr()
+				primary := g.Nodes[g.AwaitInSync()]
+				token := g.Meta.CreateNamespace("acme")
+
+				handedOff := cluster.OpenSession(t, &cluster.Process{RESPAddr: replica.BalancerAddr}, token)
+				handedOff.Expect("INFO namespace", "connection_proxies:1", "SUBSCRIBE news", "subscribe")
+				forwarded := cluster.OpenSession(t, replica, token)
+				forwarded.Expect("WATCH k", "OK")
+
+				c.change(t, g.Meta)
+
+				cluster.OpenSession(t, primary, token).Expect("PUBLISH news hello", "1")
+				if got := handedOff.ReadWithin(); got != "message news hello" {
+					t.Errorf("the handed-off subscriber got %q", got)
+				}
+				forwarded.Expect("MULTI", "OK", "INCRBY k 7", "QUEUED", "EXEC", "7")
+			})
+		})
+	}
+}
