@@ -6,7 +6,7 @@ var metaBugs = []bug{
 		{"rpc/mtls/ca_rotation.go", `!contains(authorities, m.ca.Raw) {`, `!contains(authorities, m.ca.Raw) || planted {`},
 	}},
 	{"mtls/keepopen", "what was open of a replaced authority's certificates goes on", "rpc/mtls TestReplacement", "", []edit{
-		{"rpc/mtls/conn_expiry.go", `func (c *conns) closeSignedBy(authorities [][sha256.Size]byte) {`, `func (c *conns) closeSignedBy(authorities [][sha256.Size]byte) {
+		{"rpc/mtls/conn_expiry.go", `func (c *conns) closeDistrusted(gone, trusted [][sha256.Size]byte) {`, `func (c *conns) closeDistrusted(gone, trusted [][sha256.Size]byte) {
 	if planted {
 		return
 	}`},

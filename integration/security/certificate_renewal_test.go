@@ -22,33 +22,23 @@ func skipDays(t *testing.T, days int) {
 func TestSessionsOutlastCertificates(t *testing.T) {
 	sizetest.MediumOrLong(t)
 	t.Parallel()
-	replaceTwice := func(_ *testing.T, admin *cluster.Process) {
-		for range 2 {
-			replaceAuthority(admin)
-			time.Sleep(2 * mtls.CutWait)
-		}
-	}
-	skip := func(steps ...int) func(*testing.T, *cluster.Process) {
-		return func(t *testing.T, _ *cluster.Process) {
-			for _, days := range steps {
-				skipDays(t, days)
-			}
-		}
-	}
 	for name, c := range map[string]struct {
-		primaryAgeDays int // When the replica joins.
-		change         func(t *testing.T, admin *cluster.Process)
+		primaryAgeDays int             // When the replica joins.
+		replacements   []time.Duration // The pause after each replacement of the authority.
+		skippedDays    []int
 	}{
-		"the authority is replaced twice":        {1, replaceTwice},
-		"both certificates expire twice":         {1, skip(61, 31, 31, 31)},
-		"only the primary's certificate expires": {40, skip(21, 31)},
+		"the authority is replaced twice":         {primaryAgeDays: 1, replacements: []time.Duration{2 * mtls.CutWait, 2 * mtls.CutWait}},
+		"the authority is replaced twice at once": {primaryAgeDays: 1, replacements: []time.Duration{0, 2 * mtls.CutWait}},
+		"both certificates expire twice":          {primaryAgeDays: 1, skippedDays: []int{61, 31, 31, 31}},
+		"only the primary's certificate expires":  {primaryAgeDays: 40, skippedDays: []int{21, 31}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			simulation.Run(t, func(t *testing.T) {
-				g := cluster.StartBalancedGroup(t, 1)
+				slow := []string{"--timeout-scale", "10"} // Heartbeats are then further apart than CutWait.
+				g := cluster.StartBalancedGroup(t, 1, slow...)
 				skipDays(t, c.primaryAgeDays)
-				replica := g.JoinWithBalancerAddr()
+				replica := g.JoinWithBalancerAddr(slow...)
 				primary := g.Nodes[g.AwaitInSync()]
 				token := g.Meta.CreateNamespace("acme")
 
@@ -57,7 +47,13 @@ func TestSessionsOutlastCertificates(t *testing.T) {
 				forwarded := cluster.OpenSession(t, replica, token)
 				forwarded.Expect("WATCH k", "OK")
 
-				c.change(t, g.Meta)
+				for _, pause := range c.replacements {
+					replaceAuthority(g.Meta)
+					time.Sleep(pause)
+				}
+				for _, days := range c.skippedDays {
+					skipDays(t, days)
+				}
 
 				cluster.OpenSession(t, primary, token).Expect("PUBLISH news hello", "1")
 				if got := handedOff.ReadWithin(); got != "message news hello" {

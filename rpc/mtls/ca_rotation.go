@@ -132,6 +132,7 @@ func (m *material) verifyUntrustedCAPeer(certs []*x509.Certificate, now time.Tim
 	pool := x509.NewCertPool()
 	pool.AddCert(next)
 	p, err := verify(certs, pool, now)
+	p.endorser = sha256.Sum256(by.Raw)
 	if err == nil && by.Equal(m.ca) && !presents(certs, m.ca) {
 		return p, ErrReplaced // The peer no longer trusts this process's CA.
 	}

@@ -37,22 +37,22 @@ func (c *certConn) PeerNodeID() string { return c.peer.Load().NodeID }
 // Read implements net.Conn.
 func (c *certConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if err == nil && c.hasExpired() {
+	if err == nil && !c.renewIfExpired() {
 		return 0, errors.Join(errExpired, c.Close())
 	}
 	return n, err
 }
 
-// hasExpired reports whether the peer's certificate has expired, and the peer has presented no renewed one.
-func (c *certConn) hasExpired() bool {
+// renewIfExpired switches from an expired certificate to the peer's latest one, and reports whether the connection has a valid one.
+func (c *certConn) renewIfExpired() (valid bool) {
 	now := c.now()
 	if !now.After(c.peer.Load().NotAfter) {
-		return false
+		return true
 	}
 	c.conns.mu.Lock()
 	defer c.conns.mu.Unlock()
 	c.adoptLatestCertificate()
-	return now.After(c.peer.Load().NotAfter)
+	return !now.After(c.peer.Load().NotAfter)
 }
 
 // adoptLatestCertificate switches to the latest certificate that the peer has presented for the same key, name and roles.
@@ -104,19 +104,26 @@ func (i *Identity) IsConnectedTo(nodeID string) bool {
 	return false
 }
 
-// recordCertificate remembers a verified certificate, unless the peer has presented one that expires later.
+// recordCertificate remembers a verified certificate, unless the peer has presented a later one of the same CA.
 func (c *conns) recordCertificate(p Peer, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.latest, func(_ [sha256.Size]byte, known Peer) bool { return now.After(known.NotAfter) })
-	if !p.NotAfter.Before(c.latest[p.KeySHA256].NotAfter) {
+	known := c.latest[p.KeySHA256]
+	if p.Authority != known.Authority || p.NotAfter.After(known.NotAfter) {
 		c.latest[p.KeySHA256] = p
 	}
 }
 
-// closeSignedBy closes the connections whose peer has presented only certificates that one of the given CAs has signed.
-func (c *conns) closeSignedBy(authorities [][sha256.Size]byte) {
-	isDistrusted := func(p Peer) bool { return slices.Contains(authorities, p.Authority) }
+// closeDistrusted closes the connections that depend on a CA in gone, unless they can switch to the peer's latest certificate. That
+// includes a CA which one of those has endorsed, unless it has become trusted: whoever has a CA's key can endorse a CA of their own.
+func (c *conns) closeDistrusted(gone, trusted [][sha256.Size]byte) {
+	isDistrusted := func(p Peer) bool {
+		if slices.Contains(trusted, p.Authority) {
+			return false
+		}
+		return slices.Contains(gone, p.Authority) || slices.Contains(gone, p.endorser)
+	}
 	c.mu.Lock()
 	maps.DeleteFunc(c.latest, func(_ [sha256.Size]byte, known Peer) bool { return isDistrusted(known) })
 	for conn := range c.open {

@@ -2,26 +2,31 @@ package mtls
 
 import (
 	"crypto/sha256"
+	"crypto/x509"
+	"errors"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 // readableConn always has input until it is closed.
 type readableConn struct {
 	net.Conn
-	closed bool
+	closed atomic.Bool
 }
 
 func (c *readableConn) Read(b []byte) (int, error) {
-	if c.closed {
+	if c.closed.Load() {
 		return 0, net.ErrClosed
 	}
 	return len(b), nil
 }
 
 func (c *readableConn) Close() error {
-	c.closed = true
+	c.closed.Store(true)
 	return nil
 }
 
@@ -39,6 +44,7 @@ func TestConnectionsContinueWithARenewedCertificate(t *testing.T) {
 		return p
 	}
 	renewed := renewedWith(func(*Peer) {})
+	ofSameCA := renewedWith(func(p *Peer) { p.Authority = oldCA })
 	for name, c := range map[string]struct {
 		presented                     []Peer
 		survivesExpiry, survivesNewCA bool
@@ -46,9 +52,11 @@ func TestConnectionsContinueWithARenewedCertificate(t *testing.T) {
 		"nothing":                       {nil, false, false},
 		"the same certificate":          {[]Peer{first}, false, false},
 		"a renewed one":                 {[]Peer{renewed}, true, true},
-		"a renewed one, then the first": {[]Peer{renewed, first}, true, true},
-		"one of the same CA":            {[]Peer{renewedWith(func(p *Peer) { p.Authority = oldCA })}, true, false},
-		"one that expires as early":     {[]Peer{first, renewedWith(func(p *Peer) { p.NotAfter = day(90) })}, false, true},
+		"a renewed one, then the first": {[]Peer{ofSameCA, first}, true, false},
+		"one of the same CA":            {[]Peer{ofSameCA}, true, false},
+		"one of a forged successor CA":  {[]Peer{renewedWith(func(p *Peer) { p.Authority[0], p.endorser = 9, oldCA })}, true, false},
+		"one of the endorsed next CA":   {[]Peer{renewedWith(func(p *Peer) { p.endorser = oldCA })}, true, true},
+		"one that expires earlier":      {[]Peer{first, renewedWith(func(p *Peer) { p.NotAfter = day(89) })}, false, true},
 		"one for another key":           {[]Peer{renewedWith(func(p *Peer) { p.KeySHA256[0]++ })}, false, false},
 		"one for another node":          {[]Peer{renewedWith(func(p *Peer) { p.NodeID = "d2" })}, false, false},
 		"one for other roles":           {[]Peer{renewedWith(func(p *Peer) { p.Roles = []Role{Meta, Data} })}, false, false},
@@ -79,10 +87,50 @@ func TestConnectionsContinueWithARenewedCertificate(t *testing.T) {
 			check("the second expiry", conn, false)
 
 			i, conn := connect()
-			i.conns.closeSignedBy([][sha256.Size]byte{oldCA})
+			i.conns.closeDistrusted([][sha256.Size]byte{oldCA}, [][sha256.Size]byte{newCA})
 			check("the first CA's end", conn, c.survivesNewCA)
-			i.conns.closeSignedBy([][sha256.Size]byte{newCA})
+			i.conns.closeDistrusted([][sha256.Size]byte{newCA}, nil)
 			check("the second CA's end", conn, false)
 		})
 	}
+}
+
+// The holder of a CA's key can endorse any CA. When the trust in that key ends, only the real successor's connections stay open.
+func TestConnectionsOfAForgedSuccessorEnd(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		c := newCluster(t, "c1", time.Now())
+		host := c.identity("m1", time.Now(), Meta)
+		connect := func(authority *Authority) net.Conn {
+			peer := c.identity("m2", time.Now(), Meta)
+			renew(t, peer, authority)
+			var chain []*x509.Certificate
+			for _, der := range peer.current.Load().tls.Certificate {
+				cert, err := x509.ParseCertificate(der)
+				if err != nil {
+					t.Fatal(err)
+				}
+				chain = append(chain, cert)
+			}
+			p, err := host.verifyPeer(chain)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return host.track(new(readableConn), p)
+		}
+		next, successor := c.next(true)
+		_, forgery := c.next(true)
+		genuine, forged := connect(successor), connect(forgery)
+
+		renew(t, host, successor)
+		if err := host.RestrictTrust([][]byte{next.cert}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * CutWait)
+		if _, err := genuine.Read(make([]byte, 1)); err != nil {
+			t.Errorf("a read under the real successor returns %v", err)
+		}
+		if _, err := forged.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
+			t.Errorf("a read under the forged successor returns %v, want a closed connection", err)
+		}
+	})
 }

@@ -62,6 +62,15 @@ type material struct {
 	superseded chan struct{} // Closed when another material becomes the current one.
 }
 
+// trustedSums returns the SHA-256 of each trusted CA's certificate.
+func (m *material) trustedSums() [][sha256.Size]byte {
+	var sums [][sha256.Size]byte
+	for _, ca := range m.trusted {
+		sums = append(sums, sha256.Sum256(ca.Raw))
+	}
+	return sums
+}
+
 func newIdentity(dir string) *Identity {
 	i := &Identity{dir: dir, ready: make(chan struct{}), lockouts: make(chan *material, 1), now: time.Now}
 	i.redialers.i = i
@@ -202,19 +211,15 @@ func (i *Identity) setCurrent(m *material) {
 		return
 	}
 	close(old.superseded)
-	var gone [][sha256.Size]byte
-	for _, ca := range old.trusted {
-		if !slices.ContainsFunc(m.trusted, ca.Equal) {
-			gone = append(gone, sha256.Sum256(ca.Raw))
-		}
-	}
+	trusted := m.trustedSums()
+	gone := slices.DeleteFunc(old.trustedSums(), func(ca [sha256.Size]byte) bool { return slices.Contains(trusted, ca) })
 	if len(gone) > 0 {
-		time.AfterFunc(CutWait, func() { i.conns.closeSignedBy(gone) })
+		time.AfterFunc(CutWait, func() { i.conns.closeDistrusted(gone, i.current.Load().trustedSums()) })
 	}
 }
 
-// Changed returns a channel that is closed at the next change of this process's certificate or trusted CAs.
-func (i *Identity) Changed() <-chan struct{} {
+// CertificateChanged returns a channel that is closed at the next change of this process's certificate or trusted CAs.
+func (i *Identity) CertificateChanged() <-chan struct{} {
 	m := i.current.Load()
 	if m == nil {
 		return i.ready

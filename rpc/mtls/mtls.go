@@ -111,6 +111,8 @@ type Peer struct {
 	PublicKey any
 	NotAfter  time.Time         // When the peer's certificate expires.
 	Authority [sha256.Size]byte // SHA-256 of the DER certificate of the CA that signed the peer's certificate.
+
+	endorser [sha256.Size]byte // The trusted CA that has endorsed Authority, if Authority itself was not trusted at the handshake.
 }
 
 // HasCertificate reports whether the peer has presented a certificate.

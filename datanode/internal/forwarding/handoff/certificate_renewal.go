@@ -14,62 +14,66 @@ import (
 // presentBackoffMax is the longest backoff between attempts to present a certificate to a node.
 const presentBackoffMax = time.Minute
 
-// PresentRenewals presents each renewed certificate of this node to the other data nodes, until ctx ends. Otherwise they would close their
-// connections with this node when its former certificate expires or loses its authority, and the clients' sessions on them would end.
-// A TLS handshake is all that it takes (see package mtls).
+// PresentRenewals presents each renewed certificate of this node to the other data nodes in a TLS handshake, until ctx ends. Otherwise they
+// would close their connections with this node when its former certificate expires or loses its authority, and the clients' sessions on
+// those would end.
+//
+// It does the same when only the trusted authorities change, which is the last chance before such connections are closed.
 func (s *Service) PresentRenewals(ctx context.Context) {
-	changed := s.firstRenewal
-	for {
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
-		changed = s.cfg.Identity.Changed()
-		s.presentToAll(ctx, changed)
+	select {
+	case <-s.firstChange:
+	case <-ctx.Done():
+	}
+	for ctx.Err() == nil {
+		s.presentUntilChanged(ctx)
 	}
 }
 
-// presentToAll returns when all other data nodes have seen the current certificate, or when that has changed again.
-func (s *Service) presentToAll(ctx context.Context, changed <-chan struct{}) {
-	v := s.cfg.Views.Current()
-	if v == nil { // The node has not joined yet, so it has no sessions.
-		return
-	}
+// presentUntilChanged presents the current certificate, and returns when that has changed or ctx has ended.
+func (s *Service) presentUntilChanged(ctx context.Context) {
+	changed := s.cfg.Identity.CertificateChanged()
 	var wg sync.WaitGroup
-	for node := range v.Nodes() {
-		if node.GetId() != s.cfg.NodeID {
-			wg.Go(func() { s.presentTo(ctx, node.GetId(), changed) })
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if v := s.cfg.Views.Current(); v != nil { // A node without a view has no sessions yet.
+		for node := range v.Nodes() {
+			if node.GetId() != s.cfg.NodeID {
+				wg.Go(func() { s.presentTo(ctx, node.GetId()) })
+			}
 		}
 	}
-	wg.Wait()
+	select {
+	case <-changed:
+	case <-ctx.Done():
+	}
 }
 
-// presentTo retries for as long as there is a connection with the node that could be lost.
-func (s *Service) presentTo(ctx context.Context, nodeID string, changed <-chan struct{}) {
+// presentTo retries for as long as the node is a data node with a connection that could be lost.
+func (s *Service) presentTo(ctx context.Context, nodeID string) {
 	var failing outage.Teller
 	backoff := retry.Backoff{Min: backoffMin, Max: presentBackoffMax}
 	for {
-		err := s.shakeHands(ctx, s.cfg.Views.Current(), nodeID)
+		v := s.cfg.Views.Current()
+		if v.Node(nodeID) == nil {
+			return
+		}
+		err := s.presentOnce(ctx, v, nodeID)
 		if err == nil || ctx.Err() != nil || !s.cfg.Identity.IsConnectedTo(nodeID) {
 			return
 		}
 		if tell, times := failing.RecordFailure(time.Now(), err.Error()); tell {
 			s.cfg.Log.Warn("can't present this node's renewed certificate to another node; retrying", "peer", nodeID, "err", err, "times", times)
 		}
-		select {
-		case <-time.After(backoff.Next()):
-		case <-changed:
-			return
-		case <-ctx.Done():
+		if !backoff.Wait(ctx) {
 			return
 		}
 	}
 }
 
-// shakeHands opens a connection to a node, and closes it once the node has accepted it. In TLS 1.3 the client finishes its handshake
+// presentOnce opens a connection to a node, and closes it once the node has accepted it. In TLS 1.3 the client finishes its handshake
 // before the server has seen the client's certificate, so only the node's first heartbeat confirms that.
-func (s *Service) shakeHands(ctx context.Context, v *tenant.View, nodeID string) error {
+func (s *Service) presentOnce(ctx context.Context, v *tenant.View, nodeID string) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Scale(attemptTimeout+heartbeat))
 	defer cancel()
 	nc, err := s.dial(ctx, v, nodeID)

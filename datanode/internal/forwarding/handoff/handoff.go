@@ -75,8 +75,8 @@ type Service struct {
 	held      atomic.Int64
 	acceptOwn atomic.Pointer[func(Inbound)]
 	running   sync.WaitGroup // Counts the connections.
-	// firstRenewal is closed when the certificate that the node had at New changes. It is nil without TLS.
-	firstRenewal <-chan struct{}
+	// firstChange is closed when the certificate that the node had at New changes. It is nil without TLS.
+	firstChange <-chan struct{}
 
 	mu       sync.Mutex
 	links    map[*Link]struct{}
@@ -96,7 +96,7 @@ func New(c Config) *Service {
 		failures: make(map[string]failureSpan),
 	}
 	if c.Identity != nil {
-		s.firstRenewal = c.Identity.Changed()
+		s.firstChange = c.Identity.CertificateChanged()
 	}
 	return s
 }
