@@ -115,8 +115,8 @@ func (c *conns) recordCertificate(p Peer, now time.Time) {
 	}
 }
 
-// closeDistrusted closes the connections that depend on a CA in gone, unless they can switch to the peer's latest certificate. That
-// includes a CA which one of those has endorsed, unless it has become trusted: whoever has a CA's key can endorse a CA of their own.
+// closeDistrusted closes the connections that depend on a CA in gone, unless they can switch to the peer's latest certificate.
+// An endorsed CA depends on its endorser until it is trusted itself, because an attacker with the old key could endorse any CA.
 func (c *conns) closeDistrusted(gone, trusted [][sha256.Size]byte) {
 	isDistrusted := func(p Peer) bool {
 		if slices.Contains(trusted, p.Authority) {
